@@ -2,7 +2,10 @@
 
 package ordinary
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // habit is one way in which applications use a server. Its unit of work is a request: a page, a load or a script's run.
 type habit struct {
@@ -12,6 +15,11 @@ type habit struct {
 	writes  int           // in each request
 	pause   time.Duration // between a worker's requests, on average
 	noreply bool          // the manual gives such clients their own port of HAProxy
+	// revisits is set if each of the habit's keys is added to the value of its home, a key that it writes repeatedly.
+	revisits bool
+	// afterReads is set if what the habit writes depends on its reads, or could seem to. It plays only in some conditions.
+	afterReads bool
+	routes     []route // nil means usualRoutes
 }
 
 func (h habit) String() string { return h.name }
@@ -36,6 +44,30 @@ var habits = []habit{
 	{name: "bulk", program: python, workers: 1, writes: 20, pause: time.Second},
 	{name: "netcat", program: shell, workers: 1, writes: 32, pause: brief},
 	{name: "script", program: shell, workers: 1, writes: 1, pause: brief},
+	// A page that takes a failed read for a miss, and the innocents that a node must not confuse with it.
+	afterReads("session", php, true, twemproxy),
+	afterReads("fill", php, false, twemproxy),
+	afterReads("blind", python, true, twemproxy),
+	afterReads("retry", python, true, twemproxy),
+	afterReads("checkouts", ruby, true, relay), // twemproxy lacks the binary protocol
+}
+
+func afterReads(name string, program []string, revisits bool, proxy route) habit {
+	h := habit{name: name, program: program, workers: 1, writes: 1, pause: brief, revisits: revisits, afterReads: true,
+		routes: []route{direct, haproxy, proxy}}
+	if name == "checkouts" {
+		h.writes = 3
+	}
+	return h
+}
+
+// home returns the key whose value must contain the given key once that is written.
+func (h habit) home(key string) string {
+	if !h.revisits {
+		return key
+	}
+	parts := strings.Split(key, "-") // the worker, its request and the place in that
+	return parts[0] + "-" + parts[2]
 }
 
 // crowd is a PHP-FPM pool whose workers are all busy. It is the load that saturates a node, so it connects directly.

@@ -57,11 +57,13 @@ func rowsOf(cond condition, habits []habit, routes []route) (rows []*row) {
 		rows = append(rows, &row{condition: cond.name, habit: crowd, route: direct})
 	}
 	for _, h := range habits {
-		if cond.only != nil && !slices.Contains(cond.only, h.name) {
+		if cond.only != nil && !slices.Contains(cond.only, h.name) || h.afterReads && !cond.revisited {
 			continue
 		}
 		for _, r := range routes {
-			rows = append(rows, &row{condition: cond.name, habit: h, route: r})
+			if slices.Contains(h.routes, r) || h.routes == nil && slices.Contains(usualRoutes, r) {
+				rows = append(rows, &row{condition: cond.name, habit: h, route: r})
+			}
 		}
 	}
 	return rows

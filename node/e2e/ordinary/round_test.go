@@ -38,7 +38,7 @@ func startClients(t *testing.T, rows []*row) (clients []*client) {
 	return clients
 }
 
-// work makes requests until ctx ends. No key is written twice, so each one that it returns must exist afterwards.
+// work makes requests until ctx ends. No key is named twice, so each one that it returns must be found afterwards.
 func (c *client) work(ctx context.Context, addr string, id int) (count tally, written []string, _ error) {
 	wait := rand.N(brief)
 	if c.habit.name == crowd.name { // it works only while the node is saturated
@@ -100,7 +100,18 @@ func (s *site) measure(cond condition, clients []*client) (map[*row]tally, error
 	if err := errors.Join(append(errs, imposed)...); err != nil {
 		return nil, err
 	}
-	lost, err := missing(slices.Collect(maps.Keys(writers)), s.Nodes[len(s.Nodes)-1].ReadBack)
+	lost, err := missing(slices.Collect(maps.Keys(writers)), func(keys []string) (map[string]string, error) {
+		homes := make([]string, len(keys))
+		for i, key := range keys {
+			homes[i] = writers[key].habit.home(key)
+		}
+		stored, err := s.Nodes[len(s.Nodes)-1].ReadBack(slices.Compact(slices.Sorted(slices.Values(homes))))
+		values := map[string]string{}
+		for i, key := range keys {
+			values[key] = stored[homes[i]]
+		}
+		return values, err
+	})
 	for _, key := range lost {
 		r := writers[key]
 		counts[r] = sum(counts[r], tally{lost: 1})

@@ -20,9 +20,14 @@ const (
 	direct  route = "direct"
 	haproxy route = "haproxy"
 	relay   route = "relay"
+	// twemproxy sends the commands of all its clients on one connection.
+	twemproxy route = "twemproxy"
 )
 
-var routes = []route{direct, haproxy, relay}
+var (
+	usualRoutes = []route{direct, haproxy, relay}
+	routes      = []route{direct, haproxy, relay, twemproxy}
+)
 
 func (r route) String() string { return string(r) }
 
@@ -32,6 +37,8 @@ func (s *site) address(r route, noreply bool) string {
 		return s.Nodes[0].Client()
 	case r == relay:
 		return s.proxyIP + ":11411"
+	case r == twemproxy:
+		return s.proxyIP + ":11511"
 	case noreply:
 		return s.proxyIP + ":11311"
 	}
@@ -59,6 +66,14 @@ func (s *site) startHAProxy() {
 		replace(`option httpchk.*| port 11214`, "")
 	}
 	rig.StartServer(s.T, s.address(haproxy, false), "haproxy", "-db", "-n", "500", "-f", rig.SavedRecipe(s.T, config))
+}
+
+// startTwemproxy runs the manual's configuration in front of the first node.
+func (s *site) startTwemproxy() {
+	addr := s.address(twemproxy, false)
+	hosts := strings.NewReplacer("127.0.0.1:11211", addr, "kai:11211", s.address(direct, false))
+	config := rig.SavedRecipe(s.T, hosts.Replace(rig.Printed(s.T, "load-balancers.md", "yaml")))
+	rig.StartServer(s.T, addr, "nutcracker", "-c", config, "-a", s.proxyIP)
 }
 
 // startRelay forwards connections as Docker's port proxy does: io.Copy uses splice, and a half-close is passed on.

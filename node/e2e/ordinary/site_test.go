@@ -65,6 +65,7 @@ func (s *site) open() {
 	}
 	s.startHAProxy()
 	s.startRelay()
+	s.startTwemproxy()
 }
 
 // restart stops each node in turn with SIGTERM, starts it on its disk, and waits until HAProxy uses it again.
@@ -88,8 +89,8 @@ func (s *site) restart(nodes ...*rig.Node) error {
 	return nil
 }
 
-// missing returns the keys that do not hold their own name. Writes that no client waited for may still be queued, so it
-// reads until no more of them appear.
+// missing returns the keys whose values do not contain their names. Writes that no client waited for may still be
+// queued, so it reads until no more of them appear.
 func missing(keys []string, read func([]string) (map[string]string, error)) ([]string, error) {
 	keys = slices.Clone(keys)
 	for progress := time.Now(); ; time.Sleep(quietTime / 5) {

@@ -24,8 +24,8 @@ const requestLimit = 20 * time.Second
 var errHung = errors.New("the client program did not answer in time")
 
 // worker is a process of a program in clients/. The program prints "ready", and then makes one request for each line
-// "HOST PORT KEY..." of its input, in which it stores each key with its own name as the value. It answers with a line
-// of the keys that an application would consider stored.
+// "HOST PORT KEY..." of its input, in which it stores each key with its own name as the value, or adds that name to
+// the value of the key's home. It answers with a line of the keys that an application would consider stored.
 type worker struct {
 	habit habit
 	cmd   *exec.Cmd

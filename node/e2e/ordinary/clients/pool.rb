@@ -18,6 +18,21 @@ rescue Dalli::DalliError, Timeout::Error, SystemCallError
   nil
 end
 
+# Adds a key to its home as Rails updates a session: the read and the write each take a connection from the pool.
+#
+# @param pool [ConnectionPool]
+# @param key [String]
+# @return [String, nil] the key, if the page has stored it
+def checkouts(pool, key)
+  home = key.split('-').values_at(0, 2).join('-')
+  session = pool.with { |client| client.get(home) }
+  Thread.pass
+  key if pool.with { |client| client.set(home, "#{session} #{key}") }
+rescue Dalli::DalliError, Timeout::Error, SystemCallError
+  nil
+end
+
+page = method(ARGV.first == 'checkouts' ? :checkouts : :serve)
 Dalli.logger = Logger.new(nil)
 pools = Hash.new { |all, server| all[server] = ConnectionPool.new { Dalli::Client.new(server) } }
 $stdout.sync = true
@@ -25,6 +40,6 @@ puts 'ready'
 $stdin.each_line do |line|
   host, port, *keys = line.split
   pool = pools["#{host}:#{port}"]
-  threads = keys.map { |key| Thread.new { serve(pool, key) } }
+  threads = keys.map { |key| Thread.new { page.call(pool, key) } }
   puts threads.filter_map(&:value).join(' ')
 end
