@@ -147,7 +147,7 @@ func (a app) planRecoveryRestore(ctx context.Context, q *ask) (*backupctl.Recove
 	return restore, nil
 }
 
-// recovered is nil if no lost partition is left.
+// recovered is nil if it is known that no lost partition is left.
 func recovered(r console.Recovery, confirmed bool) error {
 	if r.Unconfirmed {
 		return failed{exitFailure, errors.New("the node still waits: repair its bucket or, only if no other cluster " +
@@ -163,6 +163,11 @@ func recovered(r console.Recovery, confirmed bool) error {
 		}
 	}
 	switch _, withoutQuorum := splitDamaged(r.Partitions); {
+	case left == 0 && len(r.Unasked) > 0:
+		return failed{exitFailure, fmt.Errorf("%s not answer, and may have damaged partitions: run the command there too",
+			number(len(r.Unasked), "node did", "nodes did"))}
+	case left == 0 && r.Refused != "":
+		return failed{exitFailure, errors.New("the node cannot determine which partitions are lost: " + r.Refused)}
 	case left == 0:
 		return nil
 	case !confirmed && len(withoutQuorum) == 0:
