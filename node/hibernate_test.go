@@ -20,6 +20,7 @@ func TestSignalBeforeTheStart(t *testing.T) {
 	env := map[string]string{
 		"KAI_DATA_DIR": t.TempDir(), "KAI_ADVERTISE": "127.0.0.1", "KAI_PARTITIONS": "2",
 		"KAI_BACKUP_URL": "file://" + bucket, "KAI_BACKUP_INTERVAL": "0", "KAI_DRAIN_TIMEOUT": "0s",
+		"KAI_HIBERNATE": "false",
 	}
 	var first sync.WaitGroup
 	addrs := bindAddrs(t, 4)
@@ -28,11 +29,11 @@ func TestSignalBeforeTheStart(t *testing.T) {
 	stop()
 	first.Wait()
 
-	runStopped := func(drainTimeout string) (hibernated bool, err error) {
+	runStopped := func(url string) (hibernated bool, err error) {
 		addrs := bindAddrs(t, 4)
 		env["KAI_LISTEN"], env["KAI_GOSSIP_LISTEN"] = addrs[0], addrs[1]
 		env["KAI_PEER_LISTEN"], env["KAI_ADMIN_LISTEN"] = addrs[2], addrs[3]
-		env["KAI_HIBERNATE"], env["KAI_DRAIN_TIMEOUT"] = "true", drainTimeout
+		env["KAI_HIBERNATE"], env["KAI_BACKUP_URL"] = "", url
 		cfg, err := Load(env)
 		if err != nil {
 			t.Fatal(err)
@@ -46,10 +47,10 @@ func TestSignalBeforeTheStart(t *testing.T) {
 		_, missing := os.Stat(filepath.Join(bucket, "clusters", cfg.Cluster, "00000001/hibernations/00000001/ENTERED"))
 		return missing == nil, err
 	}
-	if hibernated, err := runStopped("0s"); hibernated || !errors.Is(err, member.ErrKeepDisk) {
-		t.Errorf("without time to hibernate: hibernated %t, error %v", hibernated, err)
+	if hibernated, err := runStopped("file://" + t.TempDir()); hibernated || !errors.Is(err, member.ErrKeepDisk) {
+		t.Errorf("without its bucket: hibernated %t, error %v", hibernated, err)
 	}
-	if hibernated, err := runStopped("2m"); !hibernated || err != nil {
-		t.Errorf("with time to hibernate: hibernated %t, error %v", hibernated, err)
+	if hibernated, err := runStopped("file://" + bucket); !hibernated || err != nil {
+		t.Errorf("with its bucket: hibernated %t, error %v", hibernated, err)
 	}
 }

@@ -66,6 +66,17 @@ func (l Listeners) guarded(log *slog.Logger) Listeners {
 	return l
 }
 
+// watchSocket returns the task that keeps the Unix socket reachable, or nil if there is none.
+func (n *node) watchSocket(socket net.Listener) func(context.Context) error {
+	if socket == nil {
+		return nil
+	}
+	return func(ctx context.Context) error {
+		unixsocket.Watch(ctx, socket, n.Lifecycle.SetSocketFault)
+		return nil
+	}
+}
+
 // forClients returns the listeners of memcache clients.
 func (l Listeners) forClients() []net.Listener {
 	return slices.DeleteFunc([]net.Listener{l.Clients, l.Socket}, func(ln net.Listener) bool { return ln == nil })

@@ -77,7 +77,7 @@ var ErrSuperseded = drain.ErrSuperseded
 // nil after a clean stop. It waits for everything that it started. If that takes over a minute, as with a hung disk,
 // it returns an error and the process must exit. After ErrSuperseded, call it again.
 //
-// With KAI_HIBERNATE, a stop that should have hibernated and has not is an error, and the data directory must be kept.
+// With a bucket, a stop that should have hibernated and has not is an error, and the data directory must be kept.
 // If that belongs to a cluster, Run starts the node in order to hibernate even if ctx has already ended. It is
 // also an error if a group terminates the instance while the cluster needs its disk; its hook then stays open.
 func Run(ctx context.Context, cfg Config, opts Options) error {
@@ -87,7 +87,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		opts.Logger.Warn("check this setting",
 			"variable", w.Variable, "value", w.Value, "problem", w.Problem, "fix", w.Fix)
 	}
-	cfg, err := restrictPeerPorts(cfg, opts.Logger)
+	cfg, err := restrictPeerPorts(cfg.WithBucketDefaults(), opts.Logger)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		n.metrics.Freeze()
 		return errors.Join(err, n.abortStart())
 	}
-	return n.run(ctx, l.guarded(n.log))
+	return n.run(ctx, l)
 }
 
 // abortStart ends a start that has not contacted any peer.
@@ -199,7 +199,8 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 	return nil
 }
 
-func (n *node) run(ctx context.Context, l Listeners) error {
+func (n *node) run(ctx context.Context, bound Listeners) error {
+	l := bound.guarded(n.log)
 	gossip := func(ctx context.Context) error { return n.id.RunMembership(ctx, n.membership, n.log) }
 	host := member.Host{
 		Clients: l.forClients(), Peers: l.Peers, ClientWaits: n.opts.ClientWaits, Stopped: n.metrics.Freeze,
@@ -213,6 +214,7 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 		Background: []member.Task{
 			{Name: "backup listing", Run: n.backups.Run}, {Name: "tracer", Run: n.tracer.Run},
 			{Name: "monitor", Run: n.monitor.Run}, {Name: "failure log", Run: n.metrics.LogFailures},
+			{Name: "socket", Run: n.watchSocket(bound.Socket)},
 		},
 	}
 	n.log.Info("node started", "version", n.opts.Version, "boot", n.id.Boot, "data_dir", n.cfg.DataDir,

@@ -106,7 +106,8 @@ func TestCorpus(t *testing.T) {
 	verifyCorpus(t, docs, victim)
 
 	c.stopTogether(c.Nodes...)
-	verifyCorpus(t, docs, c.replaceFromBucket(bucket, 3).Nodes[0])
+	c.destroy()
+	verifyCorpus(t, docs, start(t, 3, withBucket(bucket)...).Nodes[0])
 }
 
 // each runs f on all documents, in order of their start, on a few connections; f makes and breaks

@@ -3,11 +3,14 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -88,7 +91,7 @@ func TestFinalSnapshot(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bucket := "file://" + t.TempDir()
-			c := start(t, tt.size, withBucket(bucket)...)
+			c := start(t, tt.size, withBucket(bucket, "KAI_HIBERNATE=false")...)
 			keys := c.fill(0, "old", 200)
 			c.MustKai("backup", "create", "--url", bucket, "--admin", c.Nodes[0].Admin())
 			late := c.writeUntilStopped()
@@ -136,7 +139,18 @@ func TestRestartsAndFinalSnapshots(t *testing.T) {
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.stopTogether(c.Nodes...)
+	var failed atomic.Int32
+	var stops sync.WaitGroup
+	for _, n := range c.Nodes {
+		stops.Go(func() {
+			if exit, ok := errors.AsType[*exec.ExitError](n.Stop()); ok && exit.ExitCode() == 1 {
+				failed.Add(1)
+			}
+		})
+	}
+	if stops.Wait(); failed.Load() == 0 {
+		t.Error("no exit code reports that the cluster has not hibernated")
+	}
 	if !c.anyLogged(notBackedUp) || !c.anyLogged(`"not_backed_up":"writes since`) {
 		t.Error("no node reports what is missing from the broken bucket")
 	}

@@ -40,7 +40,7 @@ The node serves clients once its cluster is bootstrapped: at once if
 KAI_BOOTSTRAP_EXPECT is 1, otherwise when that many nodes have found each other
 through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.
 
-With KAI_HIBERNATE, a node whose stop should have hibernated and has not exits with 1.
+With a bucket, a node whose stop should have hibernated and has not exits with 1.
 So does one whose autoscaling group terminates it while the cluster needs its disk.
 Keep its data directory, and start it again.
 

@@ -45,8 +45,8 @@ first wait until read errors have lasted 15s, so the default timeout is then 5m.
 With --without-bucket, --confirm recovers nothing. It lets a restarted node serve that
 waits for its bucket. You must ensure that no other cluster has replaced this one.
 
-With KAI_BACKUP_CONTINUOUS on the nodes, the command then restores these partitions to
-the latest recovery point. It needs KAI_BACKUP_URL and KAI_BACKUP_KEY for that.
+With continuous backup, the command then restores these partitions to the latest
+recovery point. It needs the nodes' KAI_BACKUP_URL and KAI_BACKUP_KEY for that.
 
 After a power failure with KAI_DURABILITY=interval, nodes do not vote, because their
 last writes may be missing. If too few voting nodes remain, run this command with
@@ -110,6 +110,9 @@ func (a app) serveWithoutBucket(ctx context.Context, client console.Client, q *a
 	if err != nil {
 		return unanswered(err)
 	}
+	if r.Refused != "" {
+		return failed{exitFailure, errors.New("the node still waits: " + r.Refused)}
+	}
 	return a.printResult(o, r, func(p printer) {
 		if r.Unconfirmed {
 			p.line("node " + p.label(r.NodeID) + " will serve without its bucket; repeat this on each node that waits")
@@ -164,8 +167,8 @@ func recovered(r console.Recovery, confirmed bool) error {
 	}
 	switch _, withoutQuorum := splitDamaged(r.Partitions); {
 	case left == 0 && len(r.Unasked) > 0:
-		return failed{exitFailure, fmt.Errorf("%s not answer, and may have damaged partitions: run the command there too",
-			number(len(r.Unasked), "node did", "nodes did"))}
+		return failed{exitFailure, fmt.Errorf("%s not answer, and may have damaged partitions: run the "+
+			"command there too", number(len(r.Unasked), "node did", "nodes did"))}
 	case left == 0 && r.Refused != "":
 		return failed{exitFailure, errors.New("the node cannot determine which partitions are lost: " + r.Refused)}
 	case left == 0:

@@ -27,7 +27,7 @@ the snapshot are never changed. For the others, the mode decides:
   --missing    restore deleted and absent keys; keep every live key
   --overwrite  return to the snapshot, replacing newer values and deletions
 
-With KAI_BACKUP_CONTINUOUS on the nodes, --time restores the state at any time in the
+With continuous backup on the nodes, --time restores the state at any time in the
 window that kai backup list shows, from the snapshot before it and the log. No write
 that began after that time is restored. Writes of the last few seconds before it may
 be missing: the result says up to when it is complete. Node clocks define the time.

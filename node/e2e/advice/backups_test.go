@@ -82,11 +82,18 @@ func sharedBucket(t *testing.T) (_ *cluster, otherID string) {
 func TestFindingBucketSharedIsLeft(t *testing.T) {
 	c, _ := sharedBucket(t)
 	c.expect(advice{"bucket_shared", "Give each cluster its own prefix"})
-	c.restart(c.Nodes, "KAI_BACKUP_URL=file://"+filepath.Join(c.Dir, "own"))
-	if strings.Contains(c.advised, "kai backup register") { // otherwise the new prefix must work without it
-		c.run("kai backup register")
-		c.run("kai backup create")
-	}
+	c.stop(c.Nodes...)
+	set(c.Nodes, "KAI_BACKUP_URL=file://"+filepath.Join(c.Dir, "own"))
+	c.launch(c.Nodes...)
+	c.await("the node misses its hibernation in the new bucket", func() error {
+		if !strings.Contains(c.asked.Logged(), "is not registered") {
+			return os.ErrNotExist
+		}
+		return nil
+	})
+	c.run("kai backup register")
+	c.ready(c.asked)
+	c.run("kai backup create")
 	c.resolved()
 	c.restorable()
 }

@@ -54,7 +54,6 @@ func TestFindingCannotJoin(t *testing.T) {
 func TestFindingWaitForTheBucket(t *testing.T) {
 	c := start(t, 1, withBucket)
 	c.stop(c.Nodes...)
-	c.Check(os.RemoveAll(filepath.Join(c.Nodes[0].Data, "handover"))) // it no longer knows that its stop was brief
 	set(c.Nodes, "KAI_BACKUP_URL=file://"+c.file("not-a-directory", "")+"/bucket")
 	c.launch(c.Nodes...)
 	c.expect(advice{"loading", "Only if no other cluster has replaced this one"})
@@ -63,6 +62,17 @@ func TestFindingWaitForTheBucket(t *testing.T) {
 	c.Nodes[0].Kill() // a stop would wait for the bucket
 	set(c.Nodes, "KAI_BACKUP_URL=file://"+c.bucket())
 	c.launch(c.Nodes...)
+	c.resolved()
+}
+
+func TestFindingSocketLost(t *testing.T) {
+	c := start(t, 1)
+	dir := filepath.Join(c.Dir, "run")
+	c.Check(os.Mkdir(dir, 0o700))
+	c.restart(c.Nodes, "KAI_LISTEN="+c.asked.Client()+",unix:"+filepath.Join(dir, "kai.sock"))
+	c.Check(os.RemoveAll(dir))
+	c.expect(advice{"socket_lost", "Make the path available again"})
+	c.Check(os.Mkdir(dir, 0o700))
 	c.resolved()
 }
 

@@ -112,7 +112,7 @@ func (tr *diskTrial) addBucket() (url string) {
 		tr.must(rig.CopyTree(filepath.Join(tr.sweep.imageDir(stoppedImage), "bucket"), dir))
 	}
 	tr.killAll()
-	tr.setOnAll("KAI_BACKUP_URL="+url, "KAI_BACKUP_INTERVAL=0")
+	tr.setOnAll("KAI_BACKUP_URL="+url, "KAI_BACKUP_INTERVAL=0", "KAI_HIBERNATE=false") // the disk is the only source
 	return url
 }
 

@@ -100,7 +100,7 @@ func TestStartOfANewcomerWithAnotherBucket(t *testing.T) {
 func TestStartOfANewcomerWhileMembersWaitForTheBucket(t *testing.T) {
 	mount := t.TempDir()
 	s := stopped(t, 1, "KAI_BACKUP_URL=file://"+filepath.Join(mount, "bucket"), "KAI_BACKUP_CONTINUOUS=1s",
-		"KAI_AUTO_RECOVER=1h")
+		"KAI_AUTO_RECOVER=1h", "KAI_HIBERNATE=false")
 	s.Check(errors.Join(os.Rename(mount, mount+".away"), os.WriteFile(mount, nil, 0o600)))
 	s.waits(says("--without-bucket"))
 	first := s.node
@@ -121,7 +121,7 @@ func TestStartOfANewcomerWhileMembersWaitForTheBucket(t *testing.T) {
 
 // hibernated returns a single node that has hibernated, with that many incompressible values of 512 KiB.
 func hibernated(t *testing.T, dir string, ballast int, env ...string) *scene {
-	s := serving(t, 1, bucketIn(dir, append(env, "KAI_HIBERNATE=true")...)...)
+	s := serving(t, 1, bucketIn(dir, env...)...)
 	s.addBallast(ballast)
 	s.stop()
 	return s
@@ -136,6 +136,23 @@ func TestStartOfAHibernatedNodeWithoutItsBucket(t *testing.T) {
 	s.logs(says("the bucket lacks what this node's disk knows", "check KAI_BACKUP_URL and its mount"),
 		"KAI_BACKUP_URL=file://"+t.TempDir())
 	s.node.Kill()
+	s.startsIntact()
+}
+
+func TestStartOfAHibernatedNodeWhoseBucketFails(t *testing.T) {
+	s := hibernated(t, t.TempDir(), 0)
+	env := s.node.Env
+	reason := s.waits(says("needs its bucket to rule out that other nodes have resumed", "repair the bucket"),
+		"KAI_BACKUP_URL=file://"+filepath.Join(s.node.Log, "below-a-file"))
+	s.fails("kai recover", phrases{"the node still waits"})
+	s.run(strings.Replace(find(t, reason, `(kai recover --confirm NAME --without-bucket)`), "NAME", "e2e", 1))
+	s.intact()
+	s.write()
+	s.node.Kill()
+	s.node.Env = env
+	s.startsIntact()
+	s.stop()
+	s.moveAside()
 	s.startsIntact()
 }
 
@@ -162,7 +179,7 @@ func TestStartDuringALoadWithoutTheLog(t *testing.T) {
 	s.node.Kill()
 	want := says("has not finished loading snapshot", "keep KAI_BACKUP_URL and KAI_BACKUP_CONTINUOUS set")
 	s.refuses(1, want, withoutBucket...)
-	s.refuses(1, want, "KAI_BACKUP_CONTINUOUS=")
+	s.refuses(1, want, "KAI_BACKUP_CONTINUOUS=0")
 	s.startsIntact()
 }
 

@@ -39,7 +39,7 @@ func TestStartBesideARehearsal(t *testing.T) {
 	dir := t.TempDir()
 	s := serving(t, 1, bucketIn(dir)...)
 	s.run("kai backup create")
-	s.stop()
+	s.node.Kill()
 	rehearsal := prepare(t, 1, bucketIn(s.copyBucket(dir))...)
 	rehearsal.MustLaunch(rehearsal.node)
 	rehearsal.run("kai backup seal --lost --confirm e2e --wait 0s")

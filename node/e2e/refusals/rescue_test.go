@@ -14,7 +14,7 @@ import (
 // nor the damaged directories have.
 func TestStartOnADamagedQuorum(t *testing.T) {
 	eachAdvice(t, func(t *testing.T, d damage) {
-		s := serving(t, 4, bucketIn(t.TempDir(), "KAI_DRAIN_TIMEOUT=0")...)
+		s := serving(t, 4, bucketIn(t.TempDir(), "KAI_DRAIN_TIMEOUT=0", "KAI_HIBERNATE=false")...)
 		s.run("kai backup create")
 		s.write()
 		var message string

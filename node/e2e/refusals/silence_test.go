@@ -36,7 +36,7 @@ func TestStartOfAWaitingNodeWithoutItsMount(t *testing.T) {
 
 func TestStartAfterALongAbsenceWithoutTheBucket(t *testing.T) {
 	dir := t.TempDir()
-	s := stopped(t, 1, bucketIn(dir)...)
+	s := stopped(t, 1, bucketIn(dir, "KAI_HIBERNATE=false")...)
 	unreachable := "KAI_BACKUP_URL=file://" + filepath.Join(s.node.Log, "below-a-file")
 	s.startsIntact(unreachable) // it has been away only briefly
 	s.node.Kill()

@@ -5,9 +5,11 @@ package trials
 import "slices"
 
 // baseSettings are those of every trial, unless an option overrides them. The small memory limit brings compactions
-// within reach, and the short times let procedures finish.
+// within reach, and the short times let procedures finish. The checks go by the words of a plan, so hibernation and
+// continuous backup are off unless it names them.
 const baseSettings = `KAI_CLUSTER=e2e KAI_PARTITIONS=16 KAI_MEMORY_LIMIT=256MiB KAI_REPLACE_AFTER=10s
-	KAI_DRAIN_TIMEOUT=20s KAI_AUTH_MODE=optional KAI_AUTH_FILE KAI_DISCOVERY KAI_BOOTSTRAP_EXPECT`
+	KAI_DRAIN_TIMEOUT=20s KAI_AUTH_MODE=optional KAI_AUTH_FILE KAI_DISCOVERY KAI_BOOTSTRAP_EXPECT
+	KAI_HIBERNATE=false KAI_BACKUP_CONTINUOUS=0`
 
 // redundant is the condition under which one node's disk may be lost.
 const redundant = "several !fragile"

@@ -81,6 +81,8 @@ type Cluster struct {
 	Suffering func() bool
 	// NoBucket is set if the node has no KAI_BACKUP_URL, so that it cannot learn how a hibernation ends.
 	NoBucket bool
+	// AwaitsBucket reports whether a hibernated node cannot resume because its bucket fails. It may be nil.
+	AwaitsBucket func() bool
 
 	attached    time.Time
 	readyBefore bool // the node was ready in an earlier run
@@ -94,6 +96,7 @@ type Machine struct {
 	hold       atomic.Pointer[hold]
 	connected  atomic.Bool               // see AwaitQuorums
 	firstReady atomic.Pointer[time.Time] // nil until the node has been ready
+	noClients  atomic.Pointer[error]     // see SetSocketFault
 	changed    chan struct{}             // wakes Run
 	mu         sync.Mutex                // orders the reports
 	settling   singleflight.Group
@@ -112,6 +115,9 @@ func New(o Options) *Machine {
 	m.hold.Store(&hold{released: make(chan struct{})})
 	return m
 }
+
+// SetSocketFault reports why clients cannot connect to the Unix socket, or nil. A fault makes the node unready.
+func (m *Machine) SetSocketFault(err error) { m.noClients.Store(&err) }
 
 // Facts returns what has been reported so far.
 func (m *Machine) Facts() Facts { return m.current.Load().Facts }

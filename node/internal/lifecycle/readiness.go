@@ -15,6 +15,13 @@ const linkGrace = 30 * time.Second
 // RestartAdvice is the LossAdvice for partitions that have lost their quorum, unless there is a more specific one.
 const RestartAdvice = "restart the missing nodes, or run kai recover if their disks are lost"
 
+// BucketAwaited is the reason of a hibernated node whose bucket fails.
+const BucketAwaited = "this node has hibernated, and needs its bucket to rule out that other nodes have resumed the " +
+	"cluster; repair the bucket or, only if none has, run kai recover --confirm NAME --without-bucket on each node"
+
+// SocketLost begins the reason of a node that cannot bind its Unix socket again.
+const SocketLost = "clients cannot connect to the Unix socket"
+
 // Status is the state of a node, and the conditions that decide its readiness in that state.
 type Status struct {
 	Facts
@@ -149,6 +156,9 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 			reasons = append(reasons, problem)
 		}
 	}
+	if fault := m.noClients.Load(); fault != nil && *fault != nil {
+		reasons = append(reasons, SocketLost+": "+(*fault).Error())
+	}
 	if s.DiskHang > 0 {
 		reasons = append(reasons,
 			fmt.Sprintf("this node's disk has not responded for %s; check the device", s.DiskHang))
@@ -163,6 +173,8 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 		reasons = append(reasons, "this node is sealed and refuses writes")
 	case state == Hibernating && c.NoBucket:
 		reasons = append(reasons, "this node has hibernated and cannot resume without its bucket; set KAI_BACKUP_URL")
+	case state == Hibernating && c.AwaitsBucket != nil && c.AwaitsBucket():
+		reasons = append(reasons, BucketAwaited)
 	case state == Hibernating:
 		reasons = append(reasons,
 			"the cluster is hibernating; it resumes when enough old nodes or any empty node starts")

@@ -43,6 +43,7 @@ func (m *Member) attachDrain(d *DataPath) {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
 		drainable.Backup.ReadBackDue = a.ReadBackDue
+		drainable.Backup.Probe = m.probeOpenBucket
 		hibernations := m.own(f)
 		drainable.Backup.Locked, drainable.Backup.MarkLocked = m.Seal.Locked, hibernations.MarkLocked
 		if drainable.Hibernations = hibernations; d.Continuous != nil {

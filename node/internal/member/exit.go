@@ -83,9 +83,10 @@ func (m *Member) lastOfItsCluster() bool {
 	return !slices.ContainsFunc(nodes, func(n ring.NodeInfo) bool { return n.ID != m.self && loaded(n) && !n.Draining })
 }
 
-// joining reports whether the node has a cluster, or the bucket is about to tell it that it has.
+// joining reports whether the node has a cluster, or the bucket is about to tell it that it has. A start that waits
+// for an operator does not count.
 func (m *Member) joining() bool {
-	if m.Lifecycle.Facts().Refusal != "" {
+	if m.Lifecycle.Facts().Refusal != "" || m.unconfirmed.Load() || m.later.Heard() != nil {
 		return false
 	}
 	_, founded := m.membership.Founded()

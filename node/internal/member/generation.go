@@ -33,11 +33,12 @@ type GenerationWait struct {
 
 // wireBucket sets m.bucket if there is one.
 func (m *Member) wireBucket() (err error) {
-	m.later, err = generation.LoadLater(m.store)
-	if err != nil || m.o.Bucket == nil {
+	if m.later, err = generation.LoadLater(m.store); err != nil {
 		return err
 	}
-	m.bucket = ownBucket{m}
+	if m.o.Bucket != nil {
+		m.bucket = ownBucket{m}
+	}
 	m.memory, err = generation.LoadMemory(m.store, func() (uint32, bool) { return m.Seal.Suspended() })
 	return err
 }
@@ -150,16 +151,6 @@ func (m *Member) mayServeUnconfirmed(ctx context.Context, d *DataPath, awayBrief
 		return true
 	}
 	return m.Drain.PeersServe(ctx, &drain.Cluster{Quorum: d.Founding.Quorum, Table: d.Table, Peers: m.Mesh.Peer})
-}
-
-// vouch reports whether the node waits for its bucket to confirm its generation. With confirmed, it stops waiting.
-func (m *Member) vouch(confirmed bool) (waits bool) {
-	waits = m.unconfirmed.Load()
-	if waits && confirmed {
-		m.log.Warn("an operator has confirmed that this cluster has not been replaced")
-		m.vouched.Store(true)
-	}
-	return waits
 }
 
 // lookAtGeneration obeys the generation's state, and reports whether an unattended recovery has decided to end it. An

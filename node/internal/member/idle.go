@@ -100,7 +100,7 @@ func (m *Member) idleOptions(p *clientPort) idle.Options {
 	if p.supervised {
 		o.Listeners = p.pausable
 	}
-	if m.bucket != nil && m.cfg.DrainTimeout > 0 { // the stop takes a final snapshot, with or without a hibernation
+	if m.bucket != nil && (m.cfg.DrainTimeout > 0 || m.cfg.Hibernate) { // the stop writes to the bucket
 		o.Probe = m.ProbeBucket
 	}
 	return tuned(m, o)
@@ -141,6 +141,10 @@ func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort, clientWait
 // ProbeBucket checks that the member can write, read and list its own bucket. The member must have a bucket.
 func (m *Member) ProbeBucket(ctx context.Context) error {
 	m.memory.Doubt() // so that Get verifies the bucket
+	return m.probeOpenBucket(ctx)
+}
+
+func (m *Member) probeOpenBucket(ctx context.Context) error {
 	b, err := m.bucket.Get(ctx)
 	if err == nil {
 		err = backup.Probe(ctx, b)

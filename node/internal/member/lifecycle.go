@@ -29,7 +29,8 @@ func (m *Member) attachLifecycle(d *DataPath) {
 	m.Lifecycle.Attach(lifecycle.Cluster{
 		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: m.votes(d), ClockProblem: m.Time.Problem,
 		Unreachable: d.Coordinator.Unreachable, Suffering: d.Slow.Suffering, NoBucket: m.bucket == nil,
-		Unloaded: func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason(), d.damageReason()) },
+		AwaitsBucket: m.awaitsBucket,
+		Unloaded:     func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason(), d.damageReason()) },
 		Unsettled: func(ctx context.Context) (string, string) {
 			if reason, message := gate.Unplaced(ctx, m.Drain.Unfit(ctx)); reason != "" {
 				return reason, message

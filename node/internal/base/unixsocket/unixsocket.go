@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -37,8 +36,16 @@ func Path(addr string) (path string, ok bool) {
 // Listen creates a socket with the given permissions, whatever the umask. It replaces a socket on which no process
 // listens, and nothing else. Closing the listener removes the file.
 func Listen(path string, mode fs.FileMode) (net.Listener, error) {
-	if err := removeStale(path); err != nil {
+	socket, file, err := bind(path, mode)
+	if err != nil {
 		return nil, err
+	}
+	return &listener{path: path, mode: mode, socket: socket, file: file}, nil
+}
+
+func bind(path string, mode fs.FileMode) (*net.UnixListener, fs.FileInfo, error) {
+	if err := removeStale(path); err != nil {
+		return nil, nil, err
 	}
 	// Linux gives the file the mode of its descriptor, so no other user can connect before the chmod below.
 	private := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
@@ -46,28 +53,13 @@ func Listen(path string, mode fs.FileMode) (net.Listener, error) {
 	}}
 	l, err := private.Listen(context.Background(), "unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("%w; use a path in an existing directory that this user can write to", err)
+		return nil, nil, fmt.Errorf("%w; use a path in an existing directory that this user can write to", err)
 	}
 	file, err := os.Lstat(path)
 	if err = errors.Join(err, os.Chmod(path, mode)); err != nil {
-		return nil, errors.Join(fmt.Errorf("%w; use a file system that has permissions", err), l.Close())
+		return nil, nil, errors.Join(fmt.Errorf("%w; use a file system that has permissions", err), l.Close())
 	}
-	return &listener{UnixListener: l.(*net.UnixListener), file: file}, nil //nolint:forcetypeassert // see the network
-}
-
-// listener leaves its path alone if that has become the socket of another process.
-type listener struct {
-	*net.UnixListener
-	file    fs.FileInfo
-	closing sync.Once
-}
-
-func (l *listener) Close() error {
-	l.closing.Do(func() { // while the socket is open, no other file can have its inode
-		now, err := os.Lstat(l.Addr().String())
-		l.SetUnlinkOnClose(err == nil && os.SameFile(now, l.file))
-	})
-	return l.UnixListener.Close()
+	return l.(*net.UnixListener), file, nil //nolint:forcetypeassert // see the network
 }
 
 // removeStale removes the socket that a crash has left. Only a refused connection shows that a socket is unused.

@@ -36,7 +36,7 @@ func TestListenReplacesOnlyAStaleSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("k.sock", "another process listens")
-	crashed := live.(*listener).UnixListener
+	crashed := live.(*listener).socket
 	crashed.SetUnlinkOnClose(false)
 	if err := crashed.Close(); err != nil {
 		t.Fatal(err)

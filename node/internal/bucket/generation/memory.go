@@ -1,6 +1,8 @@
 package generation
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"strconv"
 	"sync"
@@ -14,6 +16,10 @@ import (
 
 // metaName is where a disk stores its progress, in decimal. Releases up to 0.4.0 ignore it.
 const metaName = "generation"
+
+// owedMeta is where a disk stores the argument of OweClaim, in decimal. Releases up to 0.7.0 ignore it, and suspend for
+// that hibernation again when they find it in the bucket.
+const owedMeta = "owed claim"
 
 // progress orders the states of a generation that is not sealed. It never falls in a bucket that keeps its objects.
 // It is 0 before the registration, 2n while hibernation n is not complete, and 2n+1 once it is.
@@ -41,6 +47,7 @@ type Memory struct {
 	verified atomic.Pointer[blob.Bucket]
 	// unsaved is true if the disk has refused the last write of seen.
 	unsaved atomic.Bool
+	owed    atomic.Uint32 // see OweClaim
 
 	mu   sync.Mutex
 	seen progress
@@ -49,15 +56,39 @@ type Memory struct {
 // LoadMemory reads a disk's Memory. suspended returns the hibernation for which the node is suspended, or 0. That is
 // all that a disk of an earlier release knows about hibernations.
 func LoadMemory(meta cluster.Meta, suspended func() (uint32, bool)) (*Memory, error) {
-	stored, err := meta.Meta(metaName)
-	var seen uint64
-	if err == nil && len(stored) > 0 {
-		seen, err = strconv.ParseUint(string(stored), 10, 64)
-	}
+	seen, seenErr := loadNumber(meta, metaName)
+	owed, err := loadNumber(meta, owedMeta)
+	err = cmp.Or(seenErr, err)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read what the data directory knows about its bucket: %w", err)
 	}
-	return &Memory{meta: meta, suspended: suspended, seen: progress(seen)}, nil
+	m := &Memory{meta: meta, suspended: suspended, seen: progress(seen)}
+	m.owed.Store(uint32(owed))
+	return m, nil
+}
+
+func loadNumber(meta cluster.Meta, name string) (uint64, error) {
+	stored, err := meta.Meta(name)
+	if err != nil || len(stored) == 0 {
+		return 0, err
+	}
+	return strconv.ParseUint(string(stored), 10, 64)
+}
+
+// OweClaim records durably that the node ends a hibernation without the bucket, on an operator's word. Own.Read then
+// claims that hibernation for the old disks as soon as it can, so that empty nodes do not resume from outdated data.
+func (m *Memory) OweClaim(ctx context.Context, hibernation uint32) error {
+	if err := cluster.PutMeta(ctx, m.meta, owedMeta, fmt.Append(nil, hibernation)); err != nil {
+		return fmt.Errorf("cannot store the end of hibernation %d: %w", hibernation, err)
+	}
+	m.owed.Store(hibernation)
+	m.Doubt()
+	return nil
+}
+
+// owesClaim reports whether s has yet to decide the hibernation of OweClaim.
+func (m *Memory) owesClaim(s State) bool {
+	return (s.Phase == Open || s.Phase == Hibernated) && s.Hibernation == m.owed.Load()
 }
 
 // Doubt makes the next Own.Open read the generation first. Call it when the bucket has failed.

@@ -62,6 +62,11 @@ func (o Own) Read(ctx context.Context) (State, error) {
 	case foreign || s.Phase != Sealed && s.progress() < known:
 		o.Memory.Doubt()
 		return s, o.explainMismatch(ctx, s)
+	case o.Memory.owesClaim(s):
+		if err := s.Wake(ctx); err != nil {
+			return s, err
+		}
+		return o.Read(ctx)
 	}
 	if s.Phase != Sealed || s.Superseded() { // a stopping node may learn from the seal that its hibernation is complete
 		o.Memory.remember(s.progress())

@@ -56,15 +56,14 @@ func (l *loader) check(c *Config) {
 	}
 	if c.Hibernate && c.BackupURL == "" {
 		l.rejectWith("KAI_HIBERNATE", "needs a bucket", "set KAI_BACKUP_URL, or unset KAI_HIBERNATE")
-	} else if c.Hibernate && c.DrainTimeout == 0 {
-		l.warn("KAI_DRAIN_TIMEOUT", "leaves no time to hibernate", "raise it, or unset KAI_HIBERNATE")
 	}
 	if c.MaxExpiry > 0 && !c.Expiration {
 		l.rejectWith("KAI_MAX_EXPIRY", "needs expiry times", "set KAI_EXPIRATION=true on all nodes, or unset it")
 	}
 	if c.AutoRecover > 0 && c.BackupContinuous == 0 {
 		l.rejectWith("KAI_AUTO_RECOVER", "needs continuous backup",
-			"set KAI_BACKUP_CONTINUOUS, for example to 5s, or unset KAI_AUTO_RECOVER")
+			"set KAI_BACKUP_URL and leave KAI_BACKUP_CONTINUOUS and KAI_BACKUP_INTERVAL above 0, "+
+				"or unset KAI_AUTO_RECOVER")
 	}
 	if c.BackupContinuous > 0 && (c.BackupURL == "" || c.BackupInterval == 0) {
 		l.rejectWith("KAI_BACKUP_CONTINUOUS", "needs scheduled snapshots",
@@ -108,8 +107,6 @@ func (l *loader) checkIdleStop(c *Config) {
 	case c.BootstrapExpect > 1 || c.Discovery != "":
 		l.rejectWith("KAI_IDLE_STOP", "works only for a cluster of one node, because a connection starts one node "+
 			"and a larger cluster needs a quorum", "unset it, or unset KAI_BOOTSTRAP_EXPECT and KAI_DISCOVERY")
-	case c.Hibernate && c.DrainTimeout == 0:
-		l.rejectWith("KAI_IDLE_STOP", "needs time to hibernate", "raise KAI_DRAIN_TIMEOUT above 0")
 	case c.ShutdownDelay > 0:
 		l.rejectWith("KAI_IDLE_STOP", "would make new clients wait for KAI_SHUTDOWN_DELAY", "unset one of the two")
 	}

@@ -77,9 +77,9 @@ type Config struct {
 	// A mutation that is retried after its own effect was purged reports an unknown outcome.
 	PurgeAfter time.Duration `env:"KAI_PURGE_AFTER" envDefault:"10m" agree:"value" topic:"storage" means:"Minimum age at which tombstones and expired records are purged, if all replicas are up; 0 disables purging" want:"a duration from 0 to 365d"`
 
-	DrainTimeout time.Duration `env:"KAI_DRAIN_TIMEOUT" envDefault:"5m" agree:"no" topic:"scaling" means:"Time for a stopping node to hand over its partitions and, if its stop ends a quorum, take a final snapshot; 0 skips both" want:"a duration from 0 to 24h"`
+	DrainTimeout time.Duration `env:"KAI_DRAIN_TIMEOUT" envDefault:"5m" agree:"no" topic:"scaling" means:"Time for a stopping node to hand over its partitions and, if its stop ends a quorum, take a final snapshot; 0 skips both, except what a hibernation needs" want:"a duration from 0 to 24h"`
 
-	Hibernate bool `env:"KAI_HIBERNATE" envDefault:"false" agree:"value" topic:"scaling" means:"When orderly stops end the last quorum, save the cluster in the bucket so that empty nodes or the old ones resume it without a command" want:"true or false"`
+	Hibernate bool `env:"KAI_HIBERNATE" agree:"value" topic:"scaling" means:"When orderly stops end the last quorum, save the cluster in the bucket so that empty nodes or the old ones resume it without a command; on by default with KAI_BACKUP_URL" want:"true or false"`
 
 	IdleStop time.Duration `env:"KAI_IDLE_STOP" envDefault:"0s" agree:"no" topic:"scaling" means:"Time without a client command after which a node stops in order and exits with 0; only for a cluster of one node; 0 keeps it running" want:"0, or a duration from 1s to 365d"`
 
@@ -139,9 +139,9 @@ type Config struct {
 
 	BackupInterval time.Duration `env:"KAI_BACKUP_INTERVAL" envDefault:"1h" agree:"value" topic:"backups" means:"Time between snapshots; 0 disables scheduled snapshots" want:"0, or a duration from 1m to 365d"`
 
-	BackupContinuous time.Duration `env:"KAI_BACKUP_CONTINUOUS" envDefault:"0s" agree:"value" topic:"backups" means:"Time between uploads of changed records, for recovery to the last seconds and point-in-time restore; the same on all nodes; 0 disables continuous backup" want:"0, or a duration from 100ms to 5m"`
+	BackupContinuous time.Duration `env:"KAI_BACKUP_CONTINUOUS" agree:"value" topic:"backups" means:"Time between uploads of changed records, for recovery to the last seconds and point-in-time restore; the same on all nodes; 5s by default with KAI_BACKUP_URL and scheduled snapshots; 0 disables continuous backup" want:"0, or a duration from 100ms to 5m"`
 
-	AutoRecover time.Duration `env:"KAI_AUTO_RECOVER" envDefault:"0s" agree:"value" topic:"backups" means:"How long a quorum or the whole cluster must be lost before the nodes continue from the bucket by themselves, giving up the writes after the last recovery point; below 90s counts as 90s; needs KAI_BACKUP_CONTINUOUS; 0 waits for an operator" want:"0, or a duration from 1s to 365d"`
+	AutoRecover time.Duration `env:"KAI_AUTO_RECOVER" envDefault:"0s" agree:"value" topic:"backups" means:"How long a quorum or the whole cluster must be lost before the nodes continue from the bucket by themselves, giving up the writes after the last recovery point; below 90s counts as 90s; needs continuous backup; 0 waits for an operator" want:"0, or a duration from 1s to 365d"`
 
 	BackupKeep int `env:"KAI_BACKUP_KEEP" envDefault:"24" agree:"value" topic:"backups" means:"Number of complete snapshots to retain per cluster. If that many times KAI_BACKUP_INTERVAL is a day or more, all of the last day are retained too" want:"a number from 1 to 100000"`
 

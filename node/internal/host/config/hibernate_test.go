@@ -5,15 +5,10 @@ import (
 	"testing"
 )
 
-func TestHibernateNeedsBucketAndTime(t *testing.T) {
-	environ := map[string]string{"KAI_HIBERNATE": "true", "KAI_DRAIN_TIMEOUT": "0"}
+func TestHibernateNeedsABucket(t *testing.T) {
+	environ := map[string]string{"KAI_HIBERNATE": "true"}
 	if _, err := Load(environ); err == nil || !strings.Contains(err.Error(), "KAI_BACKUP_URL") {
 		t.Errorf("without a bucket: %v", err)
-	}
-	environ["KAI_BACKUP_URL"] = "file:///bucket"
-	c, err := Load(environ)
-	if w := c.Warnings(); err != nil || !c.Hibernate || len(w) != 1 || w[0].Variable != "KAI_DRAIN_TIMEOUT" {
-		t.Errorf("without a drain timeout: %v, warnings %v", err, w)
 	}
 }
 
@@ -23,7 +18,7 @@ func TestIdleStopIsForASingleNode(t *testing.T) {
 		"KAI_HIBERNATE=true KAI_BACKUP_URL=file:///b":                     "",
 		"KAI_DISCOVERY=static:10.0.0.1:11213":                             "cluster of one node",
 		"KAI_DISCOVERY=static:10.0.0.1:11213 KAI_BOOTSTRAP_EXPECT=3":      "cluster of one node",
-		"KAI_HIBERNATE=true KAI_BACKUP_URL=file:///b KAI_DRAIN_TIMEOUT=0": "time to hibernate",
+		"KAI_HIBERNATE=true KAI_BACKUP_URL=file:///b KAI_DRAIN_TIMEOUT=0": "",
 		"KAI_SHUTDOWN_DELAY=5s":                                           "KAI_SHUTDOWN_DELAY",
 		"KAI_IDLE_STOP=10ms":                                              "out of range",
 	} {

@@ -51,6 +51,9 @@ func Load(environ map[string]string) (Config, error) {
 	if err := l.parse(&c); err != nil {
 		return Config{}, err
 	}
+	c.sources = l.sources
+	c = c.WithBucketDefaults()
+	l.sources = c.sources
 	l.check(&c)
 	if len(l.faults) > 0 {
 		return Config{}, l.failure()

@@ -420,8 +420,8 @@ func TestBucketURLs(t *testing.T) {
 }
 
 func TestAutoRecoverNeedsContinuousBackup(t *testing.T) {
-	_, err := Load(map[string]string{"KAI_AUTO_RECOVER": "5m", "KAI_BACKUP_URL": "s3://b"})
-	if err == nil || !strings.Contains(err.Error(), "set KAI_BACKUP_CONTINUOUS") {
+	_, err := Load(map[string]string{"KAI_AUTO_RECOVER": "5m", "KAI_BACKUP_URL": "s3://b", "KAI_BACKUP_CONTINUOUS": "0"})
+	if err == nil || !strings.Contains(err.Error(), "KAI_BACKUP_CONTINUOUS") {
 		t.Errorf("got %v", err)
 	}
 }

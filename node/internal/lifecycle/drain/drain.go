@@ -20,6 +20,7 @@ import (
 // Drainer carries out drains and stops. It is safe for concurrent use.
 type Drainer struct {
 	o       Options
+	brief   bool // see brief.go
 	cluster atomic.Pointer[Cluster]
 
 	// These are written under mu, or by Stop once SetDrain is refused.
@@ -46,6 +47,8 @@ type Drainer struct {
 	tail        atomic.Pointer[string]
 	// unresumable is the last hibernation from which this node has found that it cannot resume by itself.
 	unresumable atomic.Uint32
+	// troubledSince is when the first of Run's steps began that have not succeeded, or nil.
+	troubledSince atomic.Pointer[time.Time]
 	// claim is this node's last attempt to resume with its disk. woken is the last hibernation that the old disks have
 	// ended or are about to end, and takenOver is set once empty nodes have won one. See claim.go.
 	claim     atomic.Pointer[wakeClaim]
@@ -64,8 +67,12 @@ type Drainer struct {
 // New returns a Drainer in state Running.
 func New(o Options) *Drainer {
 	o.Timing = o.Timing.withDefaults()
+	brief := o.Timeout == 0 && o.Hibernate
+	if brief {
+		o.Timeout = briefTimeout
+	}
 	return &Drainer{
-		o: o, urgentUntil: map[ring.NodeID]time.Time{}, pressedUntil: map[ring.NodeID]time.Time{},
+		o: o, brief: brief, urgentUntil: map[ring.NodeID]time.Time{}, pressedUntil: map[ring.NodeID]time.Time{},
 		undisturbed: map[ring.NodeID]bool{}, suspensions: make(chan uint32, 1),
 	}
 }

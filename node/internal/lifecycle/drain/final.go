@@ -37,6 +37,8 @@ func (s *stop) cannotSnapshot() error {
 		return errNoTimeout
 	case s.risk.unreadable > 0:
 		return fmt.Errorf("%w of %d partitions; start the other nodes", errUnreadable, s.risk.unreadable)
+	case s.brief && !s.wantsHibernation():
+		return errNoTimeout
 	}
 	return nil
 }
@@ -149,6 +151,9 @@ func (s *stop) snapshot(ctx context.Context) State {
 	if err == nil && hibernation != 0 {
 		s.recordTail(ctx)
 	}
+	if errors.Is(err, errBucketFails) {
+		s.skipFinish(err)
+	}
 	if !s.resumable {
 		s.beginFinish(ctx)
 	}
@@ -169,7 +174,7 @@ func (s *stop) snapshot(ctx context.Context) State {
 		s.giveUp(ctx, err)
 		return Stopped
 	}
-	if backup.IsTail(name) { // empty nodes or a client have not waited for the snapshot
+	if backup.IsTail(name) { // empty nodes, a client or a brief stop have not waited for the snapshot
 		s.reportCovered(ctx, nil)
 		return Lingering
 	}
@@ -178,7 +183,7 @@ func (s *stop) snapshot(ctx context.Context) State {
 	if s.result.Hibernated = s.hibernated(); s.result.Hibernated {
 		s.o.Logger.Info("cluster hibernated: start any number of nodes, empty or with these disks, to resume it",
 			"snapshot", name, "hibernation", hibernation)
-		if hibernation != 0 && s.idle == nil {
+		if hibernation != 0 && s.idle == nil && !s.brief {
 			s.readBackRest(ctx, hibernation, name, turn)
 		}
 	}
@@ -211,14 +216,14 @@ func (s *stop) upload(ctx context.Context, name string, turn func(int) time.Dura
 	return s.retry(ctx, "final snapshot failed; retrying", func() error { return s.c.Backup.Final(ctx, name, turn) })
 }
 
-// retry calls attempt until it succeeds or ctx ends, and then returns the last error.
+// retry calls attempt until it succeeds, ctx ends or a brief stop gives up, and then returns the last error.
 func (s *stop) retry(ctx context.Context, warning string, attempt func() error) error {
 	pause := backoff.ExponentialBackOff{
 		InitialInterval: s.o.Timing.Survey, Multiplier: 2, MaxInterval: progressInterval,
 	}
-	for {
+	for attempts := 1; ; attempts++ {
 		err := attempt()
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || s.brief && attempts == briefAttempts {
 			return err
 		}
 		s.o.Logger.Warn(warning, "error", err)

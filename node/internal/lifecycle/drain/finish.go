@@ -31,6 +31,9 @@ func (s *stop) beginFinish(ctx context.Context) {
 	})
 }
 
+// skipFinish keeps the stop from waiting again for a bucket that has just failed.
+func (s *stop) skipFinish(cause error) { s.finished = background(func() error { return cause }) }
+
 // finishLog freezes the replica first, or it could acknowledge writes after the upload.
 func (s *stop) finishLog(ctx context.Context) error {
 	if s.frozenAt.Load() == 0 {

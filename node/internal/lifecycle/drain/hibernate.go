@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,15 @@ func (d *Drainer) Hibernating() bool { return d.suspension() != 0 }
 func (d *Drainer) Blocked() bool {
 	number := d.suspension()
 	return number != 0 && number == d.unresumable.Load()
+}
+
+// AwaitsBucket reports whether the node is suspended, and has no bucket or one that has been failing for a while.
+func (d *Drainer) AwaitsBucket() bool {
+	if !d.Hibernating() || d.Stopping() {
+		return false
+	}
+	since := d.troubledSince.Load()
+	return d.cluster.Load().Hibernations == nil || since != nil && time.Since(*since) >= d.o.Timing.Confirm
 }
 
 func (d *Drainer) suspension() (number uint32) {
@@ -113,9 +123,10 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 	}
 	found := make(chan generation.State, 1)
 	err := s.supervise(ctx, func(ctx context.Context) error {
-		return s.retry(ctx, "cannot begin the hibernation; retrying", func() error {
+		return s.awaitBucket(ctx, func(ctx context.Context) error {
+			probed := background(func() error { return s.probe(ctx) })
 			g, err := s.current(ctx, s.c)
-			if err == nil {
+			if err = cmp.Or(err, <-probed); err == nil {
 				found <- g
 			}
 			return err
@@ -150,6 +161,15 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 	return s.hibernation, nil
 }
 
+// probe checks that the bucket takes writes. A suspended node needs one to resume, so a bucket that only answers reads
+// would turn a restart into an outage. An idle stop has probed before it began.
+func (s *stop) probe(ctx context.Context) error {
+	if s.c.Backup.Probe == nil || s.idle != nil || s.Hibernating() {
+		return nil
+	}
+	return s.c.Backup.Probe(ctx)
+}
+
 // markLocked lets the generation's seal be pruned if locked suspensions block every quorum. Nothing waits for it,
 // because a failure only leaves the seal in the bucket.
 func (s *stop) markLocked(ctx context.Context) {
@@ -177,6 +197,10 @@ func (s *stop) hibernate(
 				name = generation.SnapshotName(final, number, attempt)
 				// A further attempt follows damage, which the tail's base may share.
 				optional := s.resumable && attempt == 1 && isRecorded(g) && backup.IsTail(g.Snapshot)
+				if optional && s.brief {
+					recorded <- g.Snapshot
+					return nil
+				}
 				switch err := s.increment(ctx, name, turn, optional); {
 				case errors.Is(err, errClientWaits):
 					s.o.Logger.Info("final snapshot cancelled", "reason", err.Error())

@@ -99,6 +99,8 @@ type Topology interface {
 type Backup struct {
 	// Freeze makes the node refuse all writes until it exits. See seal.Seal.Freeze.
 	Freeze func(ctx context.Context, grace time.Duration) error
+	// Probe checks that the bucket can be written. It may be nil.
+	Probe func(context.Context) error
 	// Final begins or joins the named snapshot, reading through a repair.Merger, and returns nil once it is complete.
 	// turn is how long the snapshot must stall before this node uploads a partition.
 	Final func(ctx context.Context, name string, turn func(partition int) time.Duration) error

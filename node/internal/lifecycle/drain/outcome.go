@@ -13,7 +13,7 @@ import (
 	"kai/node/ring"
 )
 
-var errCannotHibernate = errors.New("too few replicas were running, voting and set to KAI_HIBERNATE=true")
+var errCannotHibernate = errors.New("too few replicas were running, voting and set to hibernate (KAI_HIBERNATE)")
 
 // Hooked reports whether a group will terminate the instance and has set no time, so that it waits for this node.
 func (d *Drainer) Hooked() bool {

@@ -44,10 +44,13 @@ func (d *Drainer) Run(ctx context.Context) error {
 	s.progress.Interval, s.failures.Interval = 2*progressInterval, 2*progressInterval
 	s.damage.Interval = 2 * progressInterval
 	for waking := d.Hibernating(); waking || beat.Wait(ctx, d.o.Timing.Survey); waking = false {
+		d.troubledSince.CompareAndSwap(nil, new(time.Now())) // a request may hang
 		switch err := s.step(ctx); {
+		case err == nil || errors.Is(err, errPostponed):
+			d.troubledSince.Store(nil)
 		case errors.Is(err, ErrSuperseded):
 			return err
-		case err != nil && ctx.Err() == nil && !errors.Is(err, errPostponed):
+		case ctx.Err() == nil:
 			s.failures.Do(func() { d.o.Logger.Warn("hibernation check failed; retrying", "error", err) })
 			beat.Sleep(ctx, d.o.Timing.Poll)
 		}

@@ -178,7 +178,8 @@ func (s *stop) wait(ctx context.Context) State {
 			return HandingOver
 		}
 		if s.delayOver() || s.snapshotDue() || s.lastToStop() || !s.tick(ctx) {
-			s.o.Logger.Info("stopping without a handover", "partitions", held, "reason", s.cannotDrain(s.c))
+			s.o.Logger.Info("stopping without a handover", "partitions", held,
+				"reason", cmp.Or(s.cannotDrain(s.c), "no time is allowed for one"))
 			return Checking
 		}
 	}
@@ -217,7 +218,7 @@ func (s *stop) awaitLoads(ctx context.Context) {
 
 // shouldHandOver is false for a node that has too few receivers and may return with its disk.
 func (s *stop) shouldHandOver(held int) bool {
-	if !s.c.Voting() || s.Hibernating() || held == 0 && !s.c.Topology.HasSlot() {
+	if s.brief || !s.c.Voting() || s.Hibernating() || held == 0 && !s.c.Topology.HasSlot() {
 		return false
 	}
 	if s.abandoned.Load() && len(s.risk.critical) == 0 {
@@ -347,7 +348,7 @@ func (s *stop) serveDelay(ctx context.Context) State {
 
 // awaitLeave waits briefly until this node's uploads for a scheduled snapshot are published.
 func (s *stop) awaitLeave(ctx context.Context) {
-	if s.left == nil {
+	if s.left == nil || s.brief {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(leaveTimeout, time.Until(s.timeout())))

@@ -47,7 +47,7 @@ type Options struct {
 	Logger   *slog.Logger
 	// Vouch, if not nil, reports whether the node waits for a bucket to confirm that its cluster has not been replaced.
 	// With confirmed, it lets the node serve.
-	Vouch func(confirmed bool) (waits bool)
+	Vouch func(confirmed bool) (waits bool, err error)
 }
 
 // Cluster lists what exists once the data path is open.
@@ -107,11 +107,12 @@ func (a *Admin) Plan(q api.PlanQuery) (api.Plan, error) {
 
 // Lost implements console.Recoverer.
 func (a *Admin) Lost() api.Recovery {
-	if c := a.cluster.Load(); c != nil {
+	r, c := a.withoutBucket(false), a.cluster.Load()
+	switch {
+	case r.Unconfirmed:
+	case c != nil:
 		return c.Topology.Lost()
-	}
-	r := a.unopened(false)
-	if !r.Unconfirmed {
+	default:
 		r.Refused = cluster.ErrNotBootstrapped.Error()
 	}
 	return r
@@ -126,12 +127,16 @@ func (a *Admin) Recover() (api.Recovery, error) {
 }
 
 // ServeWithoutBucket ends the node's wait for its bucket. The result is Unconfirmed if it was waiting.
-func (a *Admin) ServeWithoutBucket() api.Recovery { return a.unopened(true) }
+func (a *Admin) ServeWithoutBucket() api.Recovery { return a.withoutBucket(true) }
 
-// unopened is a recovery without partitions.
-func (a *Admin) unopened(confirmed bool) api.Recovery {
-	return api.Recovery{
-		NodeID: string(a.o.Self), Cluster: a.o.Configured.Name, Partitions: []api.LostPartition{},
-		Unconfirmed: a.o.Vouch != nil && a.o.Vouch(confirmed),
+// withoutBucket is a recovery without partitions, which says whether the node waits for its bucket.
+func (a *Admin) withoutBucket(confirmed bool) api.Recovery {
+	r := api.Recovery{NodeID: string(a.o.Self), Cluster: a.o.Configured.Name, Partitions: []api.LostPartition{}}
+	if a.o.Vouch != nil {
+		var err error
+		if r.Unconfirmed, err = a.o.Vouch(confirmed); err != nil {
+			r.Refused = err.Error()
+		}
 	}
+	return r
 }

@@ -75,7 +75,8 @@ func (a *assessment) closed(id, state, fix string, match func(*Node) bool) {
 }
 
 func unconfirmed(r *Report) bool {
-	return r.Loading && strings.Contains(strings.Join(r.Reasons, "\n"), lifecycle.Unconfirmed)
+	return r.Loading && strings.Contains(strings.Join(r.Reasons, "\n"), lifecycle.Unconfirmed) ||
+		slices.Contains(r.Reasons, lifecycle.BucketAwaited)
 }
 
 func reasons(n *Node) string { return strings.Join(n.Report.Reasons, "; ") }
@@ -174,6 +175,12 @@ func checkNodes(a *assessment) outcome {
 	a.flag(a.reportsWhere(abstains), problem{
 		id: "not_voting", severity: api.SeverityError, one: "does not vote", many: "do not vote", cause: true,
 		fix: "Follow the reason that the node gives, and see docs/disaster-recovery.md.", detail: reasons,
+	})
+	socketLost := func(r *Report) bool { return strings.Contains(strings.Join(r.Reasons, "\n"), lifecycle.SocketLost) }
+	a.flag(a.reportsWhere(socketLost), problem{
+		id: "socket_lost", severity: api.SeverityError, cause: true, detail: reasons,
+		one: "has lost its Unix socket", many: "have lost their Unix sockets",
+		fix: "Make the path available again, as the node's reason says.",
 	})
 	if a.partitions[noQuorum] == 0 { // otherwise all nodes are likely to say so
 		cutOff := func(n *Node) bool { return n.Report != nil && n.Report.NoQuorum > 0 && n.Slot >= 0 }
