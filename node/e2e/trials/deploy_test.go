@@ -148,10 +148,11 @@ func (tr *trial) startIntermediaries(members []*member) {
 	}
 	tr.balancer = "127.0.0.2:11211"
 	recipe := strings.ReplaceAll(rig.Printed(t, "load-balancers.md", "haproxy"), "bind :", "bind 127.0.0.2:")
-	recipe = regexp.MustCompile(`(?m)^ *server node.*\n`).ReplaceAllString(recipe, "")
+	servers := ""
 	for _, m := range members {
-		recipe += fmt.Sprintf("  server %s %s\n", m.Name, m.Client())
+		servers += fmt.Sprintf("  server %s %s\n", m.Name, m.Client())
 	}
+	recipe = regexp.MustCompile(`(  server node.*\n)+`).ReplaceAllString(recipe, servers)
 	rig.StartServer(t, tr.balancer, rig.NeedsTool(t, "haproxy", "haproxy"), "-db", "-f", rig.SavedRecipe(t, recipe))
 	if tr.plan.has("proxy") {
 		tr.proxy = "127.0.0.1:11211"
