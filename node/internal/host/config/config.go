@@ -176,7 +176,7 @@ type Config struct {
 
 	ClusterSecretFile string `env:"KAI_CLUSTER_SECRET_FILE" agree:"no" topic:"common" means:"File that contains KAI_CLUSTER_SECRET" want:"the path of a readable file with one base64 secret per line"`
 
-	ClusterTLSMode ClusterTLSMode `env:"KAI_CLUSTER_TLS_MODE" agree:"value" topic:"peer-security" means:"Step in protecting a running cluster, one rolling restart each: accept, then send, then require; unset means require if the node has a secret or certificate" want:"accept, send or require"`
+	ClusterTLSMode ClusterTLSMode `env:"KAI_CLUSTER_TLS_MODE" agree:"value" topic:"peer-security" means:"Protection between nodes; unset means require, and off lets anyone join. A running cluster goes from off to accept, send and require, with one rolling restart each" want:"off, accept, send or require"`
 
 	ClusterTLSCertFile string `env:"KAI_CLUSTER_TLS_CERT_FILE" agree:"no" topic:"peer-security" means:"Certificate that this node presents to other nodes instead of one derived from KAI_CLUSTER_SECRET; reloaded when it changes" want:"the path of a PEM certificate chain for server and client authentication"`
 
