@@ -11,7 +11,7 @@ type condition struct {
 	only        []string // the habits in the mix; nil means all
 	crowded     bool     // the crowd joins them
 	fromRelease bool     // the nodes start with the release's binary
-	revisited   bool     // the habits that return to their keys join the mix
+	revisited   bool     // the habits for the rule for failed reads join the mix
 }
 
 func (c condition) String() string { return c.name }

@@ -17,9 +17,11 @@ type habit struct {
 	noreply bool          // the manual gives such clients their own port of HAProxy
 	// revisits is set if each of the habit's keys is added to the value of its home, a key that it writes repeatedly.
 	revisits bool
-	// afterReads is set if what the habit writes depends on its reads, or could seem to. It plays only in some conditions.
-	afterReads bool
-	routes     []route // nil means usualRoutes
+	// routes is set for the habits that play only in the conditions that are revisited. The others take usualRoutes.
+	routes []route
+	// ambiguous is set if the habit sends the same commands as a page with a false miss. After a failed read, a node
+	// must refuse both.
+	ambiguous bool
 }
 
 func (h habit) String() string { return h.name }
@@ -44,21 +46,14 @@ var habits = []habit{
 	{name: "bulk", program: python, workers: 1, writes: 20, pause: time.Second},
 	{name: "netcat", program: shell, workers: 1, writes: 32, pause: brief},
 	{name: "script", program: shell, workers: 1, writes: 1, pause: brief},
-	// A page that takes a failed read for a miss, and the innocents that a node must not confuse with it.
-	afterReads("session", php, true, twemproxy),
-	afterReads("fill", php, false, twemproxy),
-	afterReads("blind", python, true, twemproxy),
-	afterReads("retry", python, true, twemproxy),
-	afterReads("checkouts", ruby, true, relay), // twemproxy lacks the binary protocol
-}
-
-func afterReads(name string, program []string, revisits bool, proxy route) habit {
-	h := habit{name: name, program: program, workers: 1, writes: 1, pause: brief, revisits: revisits, afterReads: true,
-		routes: []route{direct, haproxy, proxy}}
-	if name == "checkouts" {
-		h.writes = 3
-	}
-	return h
+	// A page that takes a failed read for a miss, and the innocents that a node could confuse with it.
+	{name: "session", program: php, workers: 1, writes: 1, pause: brief, routes: textRoutes, revisits: true},
+	{name: "fill", program: php, workers: 1, writes: 1, pause: brief, routes: textRoutes},
+	{name: "blind", program: python, workers: 1, writes: 1, pause: brief, routes: textRoutes, revisits: true},
+	{name: "retry", program: python, workers: 1, writes: 1, pause: brief, routes: textRoutes, revisits: true},
+	{name: "checkout", program: ruby, workers: 1, writes: 3, pause: brief, routes: usualRoutes, revisits: true},
+	{name: "checkouts", program: ruby, workers: 1, writes: 3, pause: brief, routes: usualRoutes, revisits: true,
+		ambiguous: true},
 }
 
 // home returns the key whose value must contain the given key once that is written.

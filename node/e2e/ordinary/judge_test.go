@@ -37,7 +37,11 @@ func (r *row) judge() verdict {
 		return unmeasured
 	}
 	result := fine
-	for _, share := range []func(tally) float64{failedShare, lostShare} {
+	shares := []func(tally) float64{failedShare, lostShare}
+	if r.habit.ambiguous && r.condition == "outage" {
+		shares = shares[1:]
+	}
+	for _, share := range shares {
 		var ours, theirs []float64
 		for i := range r.rounds[build] {
 			ours = append(ours, share(r.rounds[build][i]))

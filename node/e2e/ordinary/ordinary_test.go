@@ -57,7 +57,7 @@ func rowsOf(cond condition, habits []habit, routes []route) (rows []*row) {
 		rows = append(rows, &row{condition: cond.name, habit: crowd, route: direct})
 	}
 	for _, h := range habits {
-		if cond.only != nil && !slices.Contains(cond.only, h.name) || h.afterReads && !cond.revisited {
+		if cond.only != nil && !slices.Contains(cond.only, h.name) || h.routes != nil && !cond.revisited {
 			continue
 		}
 		for _, r := range routes {

@@ -26,6 +26,7 @@ const (
 
 var (
 	usualRoutes = []route{direct, haproxy, relay}
+	textRoutes  = []route{direct, haproxy, twemproxy}
 	routes      = []route{direct, haproxy, relay, twemproxy}
 )
 

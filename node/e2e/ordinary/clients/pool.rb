@@ -32,7 +32,16 @@ rescue Dalli::DalliError, Timeout::Error, SystemCallError
   nil
 end
 
-page = method(ARGV.first == 'checkouts' ? :checkouts : :serve)
+# Does the same on one connection, which the pool gives to the same thread again.
+#
+# @param pool [ConnectionPool]
+# @param key [String]
+# @return [String, nil] the key, if the page has stored it
+def checkout(pool, key)
+  pool.with { checkouts(pool, key) }
+end
+
+page = method(ARGV.first == 'pool' ? :serve : ARGV.first)
 Dalli.logger = Logger.new(nil)
 pools = Hash.new { |all, server| all[server] = ConnectionPool.new { Dalli::Client.new(server) } }
 $stdout.sync = true
