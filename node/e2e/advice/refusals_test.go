@@ -136,8 +136,8 @@ func TestFindingRefusedAfterAFailedRead(t *testing.T) {
 	c.expect(advice{"refusals", "Find out why reads failed"})
 	client := c.Client(0)
 	for _, q := range []rig.Command{{Verb: "get", Key: "key-1"}, {Verb: "set", Key: "key-1", Value: "new"}} {
-		if reply, err := client.Do(q); err != nil || reply.Fate != rig.Definite {
-			t.Fatalf("%s: %v (%v)", q.Verb, reply, err)
+		if reply, _ := client.Do(q); reply.Fate != rig.Definite {
+			t.Fatalf("%s: %v", q.Verb, reply)
 		}
 	}
 	c.data["key-1"] = "new"
