@@ -49,7 +49,8 @@ func TestWithoutTokensOtherMachinesGetOnlyProbesAndMetrics(t *testing.T) {
 			}
 		}
 		g.audit.flush()
-		g = newGuard(routes, Options{Listener: boundTo{ip: c.listen}, Source: &fake{reasons: []string{"10.0.0.7 is down"}}})
+		unready := &fake{reasons: []string{"10.0.0.7 is down"}}
+		g = newGuard(routes, Options{Listener: boundTo{ip: c.listen}, Source: unready})
 		w := reply(g, request("GET", "/readyz", "", nil, c.headers...))
 		if w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "10.0.0.7") != c.local {
 			t.Errorf("%q on %s: /readyz gives %d %q", c.headers, c.listen, w.Code, w.Body)
@@ -60,7 +61,8 @@ func TestWithoutTokensOtherMachinesGetOnlyProbesAndMetrics(t *testing.T) {
 func TestWithoutTokensOtherSitesNeitherReadKeysNorStartProfiles(t *testing.T) {
 	g := newGuard(stubbed(), Options{})
 	for _, path := range []string{keysRoute.path, "/debug/pprof/profile"} {
-		if w := reply(g, request("GET", path, "", nil, "Sec-Fetch-Site", "cross-site")); w.Code != http.StatusForbidden {
+		w := reply(g, request("GET", path, "", nil, "Sec-Fetch-Site", "cross-site"))
+		if w.Code != http.StatusForbidden {
 			t.Errorf("%s: %d", path, w.Code)
 		}
 	}
@@ -68,6 +70,7 @@ func TestWithoutTokensOtherSitesNeitherReadKeysNorStartProfiles(t *testing.T) {
 
 func TestClusterTokensCountOnlyOnANodeWithoutTokens(t *testing.T) {
 	derived := []string{wrongToken + "x", nextToken}
+	readOnly := Access{ClusterTokens: derived, ReadTokens: []string{readToken}}
 	for _, c := range []struct {
 		access        Access
 		token, remote string
@@ -77,7 +80,7 @@ func TestClusterTokensCountOnlyOnANodeWithoutTokens(t *testing.T) {
 		{Access{ClusterTokens: derived}, wrongToken, "192.0.2.1:1", http.StatusForbidden},
 		{Access{ClusterTokens: derived}, "", "192.0.2.1:1", http.StatusForbidden},
 		{Access{ClusterTokens: derived}, "", "127.0.0.1:1", http.StatusNoContent},
-		{Access{ClusterTokens: derived, ReadTokens: []string{readToken}}, nextToken, "192.0.2.1:1", http.StatusUnauthorized},
+		{readOnly, nextToken, "192.0.2.1:1", http.StatusUnauthorized},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newGuard(stubbed(), Options{Access: &c.access})

@@ -20,8 +20,8 @@ func RestrictPeerPorts(c Config) (Config, error) {
 		return c, &Error{[]Fault{{
 			Variable: "KAI_CLUSTER_SECRET",
 			Problem:  "is needed beyond loopback, or anyone who can connect could join and take all data (" + why + ")",
-			Fix: "for a new cluster, give all nodes the same output of kai keygen. If other nodes already run without " +
-				"it, also set KAI_CLUSTER_TLS_MODE=accept, and continue with send and require " +
+			Fix: "for a new cluster, give all nodes the same output of kai keygen. If other nodes already run " +
+				"without it, also set KAI_CLUSTER_TLS_MODE=accept, and continue with send and require " +
 				"(docs/security-cluster.md). To stay unprotected, set KAI_CLUSTER_TLS_MODE=off",
 		}}}
 	}

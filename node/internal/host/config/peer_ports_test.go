@@ -65,6 +65,7 @@ func TestPeerPortsNeedACredentialBeyondLoopback(t *testing.T) {
 }
 
 func TestASeedDoesNotCutItselfOff(t *testing.T) {
+	const onePeer = `{"starts":[{"node_id":"b","boot":1}],"crc32":1517089918}`
 	founded := func(nodes int) func(string) error {
 		return func(dir string) error {
 			founding := &ring.Founding{Nodes: make([]ring.Node, nodes)}
@@ -80,7 +81,7 @@ func TestASeedDoesNotCutItselfOff(t *testing.T) {
 	}{
 		"always alone":        {founded(1), "closed"},
 		"founded with others": {founded(3), "refused"},
-		"joined by another":   {file("starts.json", `{"starts":[{"node_id":"b","boot":1}],"crc32":1517089918}`), "refused"},
+		"joined by another":   {file("starts.json", onePeer), "refused"},
 		"damaged list":        {file("starts.json", "{"), "refused"},
 		"release 0.5.0":       {file("node.json", `{"node_id":"a"}`), "refused"},
 	} {
