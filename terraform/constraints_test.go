@@ -58,6 +58,9 @@ var constraints = []constraint{
 	limit(`aws_dynamodb_table\.(attribute\.)?name`, `[\w.-]{3,}`, 255),
 	limit(`aws_sns_topic\.name`, `[\w-]+`, 256),
 	limit(`aws_route53_record\.name`, `[\w.-]+`, 255),
+	// Secrets Manager: CreateSecret.
+	limit(`aws_secretsmanager_secret\.name_prefix`, `[\w/+=.@-]+`, 512-suffix),
+	limit(`aws_secretsmanager_secret\.description`, `.*`, 2048),
 
 	// Compute Engine: resource names, network tags, labels, metadata.
 	limit(`google_compute_\w+\.(name|named_port\.name|(source_|target_)?tags|disk\.device_name)`, rfc1035, 63),
@@ -75,8 +78,10 @@ var constraints = []constraint{
 	limit(`google_service_account\.account_id`, `[a-z][-a-z0-9]{4,}[a-z0-9]`, 30),
 	limit(`google_service_account\.display_name|google_project_iam_custom_role\.title`, `.*`, 100),
 	limit(`google_project_iam_custom_role\.role_id`, `[\w.]{3,}`, 64),
-	limit(`google_project_iam_custom_role\.description`, `.*`, 256),
+	limit(`google_(service_account|project_iam_custom_role)\.description`, `.*`, 256),
 	limit(`google_storage_bucket\.name`, `[a-z0-9][a-z0-9_-]+[a-z0-9]`, 63),
+	// Secret Manager: projects.secrets.create.
+	limit(`google_secret_manager_secret\.secret_id`, `[\w-]+`, 255),
 	// Cloud Logging: LogMetric.
 	limit(`google_logging_metric\.name`, `[\w\-.,+!*'()%][\w\-.,+!*'()%/]*`, 100),
 }

@@ -58,13 +58,15 @@ func TestGCP(t *testing.T) {
 			}
 		}
 		contains(t, p.value(t, module+template, "disk.device_name"), "data")
+		secret := map[bool]string{true: "kai-kai-cluster-secret", false: "KAI_CLUSTER_SECRET"}[example == "spot_mixed"]
+		contains(t, p.value(t, module+template, "metadata.user-data"), "/secrets/"+secret+"'\n")
 		recovers := strings.Contains(p.value(t, module+template, "metadata.user-data"), "KAI_AUTO_RECOVER=5m\n")
 		if recovers != (example == "spot_mixed") {
 			t.Errorf("%s: unattended recovery is %t, but only the spot example turns it on", example, recovers)
 		}
 		contains(t, p.value(t, module+template, "metadata.user-data"),
 			"--registries=europe-west3-docker.pkg.dev", "ExecStop=-", "ExecStartPre=/bin/bash /etc/kai/prepare",
-			"KAI_HIBERNATE=true\n", "KAI_BACKUP_CONTINUOUS=5s\n", "secret KAI_CLUSTER_SECRET", "secret KAI_ADMIN_TOKEN",
+			"KAI_HIBERNATE=true\n", "KAI_BACKUP_CONTINUOUS=5s\n", "secret KAI_CLUSTER_SECRET",
 			"--log-driver json-file ", "ExecStopPost=-/bin/bash /etc/kai/report\n",
 			"KAI_DRAIN_TIMEOUT=105s\n", "docker stop --time 110 ", "TimeoutStopSec=115\n")
 	}

@@ -101,12 +101,13 @@ func TestApplyToMoto(t *testing.T) {
 
 	created := state(t, dir)
 	contains(t, fmt.Sprint(created["aws_iam_role_policy.node"]["policy"]),
-		"secret:KAI_CLUSTER_SECRET", "ecr:GetAuthorizationToken",
+		"secret:kai-kai-cluster-secret-", "ecr:GetAuthorizationToken",
 		`"arn:aws:ecr:eu-central-1:123456789012:repository/team/kai"`)
 	script, err := base64.StdEncoding.DecodeString(fmt.Sprint(created["aws_launch_template.node"]["user_data"]))
 	check(t, err)
 	contains(t, string(script), "docker login", fmt.Sprint("s3://", created["aws_s3_bucket.snapshots"]["bucket"]))
 
+	checkGeneratedSecret(t, dir, url)
 	checkZoneAffinity(t, dir)
 
 	refused := func(command, reason string) {

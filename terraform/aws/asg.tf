@@ -105,7 +105,7 @@ resource "aws_launch_template" "node" {
     registry     = local.ecr_repository_arn == null ? "" : split("/", var.image)[0]
     ecr_region   = try(local.ecr.region, local.region)
     environment  = { for k, v in local.environment[each.key] : k => v if v != null } # an earlier release does not start with a name that it does not know
-    secrets      = var.secrets
+    secrets      = local.secrets
     data_device  = var.data_volume == null ? "/dev/disk/by-id/nvme-Amazon_EC2_NVMe_Instance_Storage_*" : "/dev/sdf"
     log_group    = aws_cloudwatch_log_group.kai.name
     region       = local.region
@@ -125,6 +125,15 @@ resource "aws_launch_template" "node" {
 
   lifecycle {
     create_before_destroy = true
+
+    precondition {
+      condition     = contains(keys(local.secrets), "KAI_CLUSTER_SECRET")
+      error_message = "This cluster runs with a KAI_CLUSTER_SECRET of your own, and a generated one would split it. Keep it in secrets."
+    }
+    precondition {
+      condition     = !local.began_unprotected || local.tls_mode != "unset" && contains(["off", "accept"], terraform_data.first_protection.input.tls_mode)
+      error_message = "This cluster was created without a cluster secret, and nodes that require one would split it. Apply settings.KAI_CLUSTER_TLS_MODE = \"accept\", then \"send\", then \"require\", and replace all instances after each step. Keep the last setting. See Protection in the module's README."
+    }
   }
 }
 
@@ -230,6 +239,7 @@ resource "aws_autoscaling_group" "node" {
   # Nodes need these from their first start until their final snapshot.
   depends_on = [
     aws_iam_role_policy.node,
+    aws_secretsmanager_secret_version.cluster,
     aws_vpc_endpoint.s3,
     aws_vpc_security_group_egress_rule.apis,
     aws_vpc_security_group_egress_rule.node,

@@ -56,11 +56,11 @@ locals {
       Resource  = arn
       Condition = { StringEquals = { "kms:ViaService" = "s3.${local.region}.amazonaws.com" } }
     }],
-    [for arns in length(var.secrets) == 0 ? [] : [values(var.secrets)] : {
+    [{
       Sid      = "Secrets"
       Effect   = "Allow"
       Action   = "secretsmanager:GetSecretValue"
-      Resource = arns
+      Resource = values(local.secrets)
     }],
     # A secret may be encrypted with a key of the customer's own, whose name it does not tell.
     [for arns in length(var.secrets) == 0 ? [] : [values(var.secrets)] : {
@@ -116,7 +116,7 @@ locals {
 
 resource "aws_iam_role" "node" {
   name_prefix          = "${var.name}-kai-"
-  description          = "Nodes of ${var.name}"
+  description          = local.role_description
   permissions_boundary = var.permissions_boundary
   tags                 = var.tags
   assume_role_policy = jsonencode({
@@ -127,6 +127,10 @@ resource "aws_iam_role" "node" {
       Principal = { Service = "ec2.amazonaws.com" }
     }]
   })
+
+  lifecycle {
+    ignore_changes = [description] # see secret.tf
+  }
 }
 
 resource "aws_iam_role_policy" "node" {

@@ -271,7 +271,7 @@ variable "auto_recover" {
 }
 
 variable "secrets" {
-  description = "Secrets Manager ARNs for KAI_CLUSTER_SECRET, KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN, KAI_BACKUP_KEY, KAI_GOSSIP_KEY, OTEL_EXPORTER_OTLP_HEADERS, and the contents of KAI_AUTH_FILE, KAI_TLS_CERT_FILE, KAI_TLS_KEY_FILE, KAI_TLS_CLIENT_CA_FILE and OTEL_EXPORTER_OTLP_HEADERS_FILE. Instances read them at startup; the values never enter the state or user data."
+  description = "Secrets Manager ARNs for KAI_CLUSTER_SECRET, KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN, KAI_BACKUP_KEY, KAI_GOSSIP_KEY, OTEL_EXPORTER_OTLP_HEADERS, and the contents of KAI_AUTH_FILE, KAI_TLS_CERT_FILE, KAI_TLS_KEY_FILE, KAI_TLS_CLIENT_CA_FILE and OTEL_EXPORTER_OTLP_HEADERS_FILE. Without KAI_CLUSTER_SECRET, the module generates one. Instances read them at startup; the values never enter the state or user data."
   type        = map(string)
   default     = {}
   validation {
@@ -287,7 +287,7 @@ variable "secrets" {
 }
 
 variable "settings" {
-  description = "Additional KAI_ and OTEL_ variables; a null value omits one. The module sets KAI_HIBERNATE=true and KAI_BACKUP_CONTINUOUS=5s. Without KAI_MEMORY_LIMIT, Kai uses three quarters of the memory, and KAI_CACHE_BYTES defaults to one quarter."
+  description = "Additional KAI_ and OTEL_ variables; a null value omits one. KAI_HIBERNATE=false and KAI_BACKUP_CONTINUOUS=0 turn off hibernation and continuous backup. Without KAI_MEMORY_LIMIT, Kai uses three quarters of the memory, and KAI_CACHE_BYTES defaults to one quarter."
   type        = map(string)
   default     = {}
   validation {

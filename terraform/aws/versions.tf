@@ -1,11 +1,11 @@
 terraform {
-  # 1.9: validations may name other variables.
-  required_version = ">= 1.9"
+  # Write-only arguments set this minimum, and that of the provider.
+  required_version = ">= 1.11"
 
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = ">= 5.82, < 7.0"
+      version = ">= 5.89, < 7.0"
     }
   }
 }

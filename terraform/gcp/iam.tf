@@ -3,7 +3,12 @@
 resource "google_service_account" "node" {
   account_id   = "${var.name}-kai-node"
   display_name = "Nodes of ${var.name}"
+  description  = local.account_description
   project      = var.project
+
+  lifecycle {
+    ignore_changes = [description] # see secret.tf
+  }
 }
 
 # The ID of a deleted role cannot be used from day 7 to day 37, so it includes the account's, which is never repeated.

@@ -99,13 +99,22 @@ resource "google_compute_region_instance_template" "node" {
       image        = var.image
       registry     = var.artifact_registry == null ? "" : split("/", var.image)[0]
       environment  = { for k, v in local.environment[each.key] : k => v if v != null } # an earlier release does not start with a name that it does not know
-      secrets      = var.secrets
+      secrets      = local.secrets
       stop_seconds = local.drain_seconds[each.key] + 5
     })
   }
 
   lifecycle {
     create_before_destroy = true
+
+    precondition {
+      condition     = contains(keys(local.secrets), "KAI_CLUSTER_SECRET")
+      error_message = "This cluster runs with a KAI_CLUSTER_SECRET of your own, and a generated one would split it. Keep it in secrets."
+    }
+    precondition {
+      condition     = !local.began_unprotected || local.tls_mode != "unset" && contains(["off", "accept"], terraform_data.first_protection.input.tls_mode)
+      error_message = "This cluster was created without a cluster secret, and nodes that require one would split it. Apply settings.KAI_CLUSTER_TLS_MODE = \"accept\", then \"send\", then \"require\", and replace all instances after each step. Keep the last setting. See Protection in the module's README."
+    }
   }
 }
 
@@ -143,7 +152,7 @@ resource "google_compute_region_instance_group_manager" "node" {
   # An instance that is stopped, preempted, repaired or updated gets its data disk back.
   stateful_disk {
     device_name = "data"
-    delete_rule = var.data_disk.retain ? "NEVER" : "ON_PERMANENT_INSTANCE_DELETION"
+    delete_rule = "NEVER" # no hook could ask the node whether the cluster still needs its disk
   }
 
   named_port {
@@ -161,6 +170,7 @@ resource "google_compute_region_instance_group_manager" "node" {
     google_compute_firewall.deny,
     google_compute_firewall.nodes,
     google_project_iam_member.peers,
+    google_secret_manager_secret_iam_member.cluster,
     google_secret_manager_secret_iam_member.secrets,
     google_storage_bucket_iam_member.snapshots,
   ]

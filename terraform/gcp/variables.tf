@@ -127,7 +127,7 @@ variable "iap_ssh" {
 }
 
 variable "data_disk" {
-  description = "Data disk: type, size (GB), and retain, which keeps it when its instance is deleted. Changes of type and size apply to new disks only."
+  description = "Data disk: type and size (GB). Changes apply to new disks only. A disk outlives its instance, so retain must be true."
   type = object({
     type   = optional(string, "pd-ssd")
     size   = optional(number, 100)
@@ -137,6 +137,10 @@ variable "data_disk" {
   validation {
     condition     = var.data_disk.size >= 10
     error_message = "data_disk must have at least 10 GB."
+  }
+  validation {
+    condition     = var.data_disk.retain
+    error_message = "data_disk.retain = false could delete the only copy of a write. Remove it, and delete the disks that you no longer need as Data disks in the module's README describes."
   }
 }
 
@@ -186,7 +190,7 @@ variable "auto_recover" {
 }
 
 variable "secrets" {
-  description = "Secret Manager secrets (projects/P/secrets/S) for KAI_CLUSTER_SECRET, KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN, KAI_BACKUP_KEY, KAI_GOSSIP_KEY, OTEL_EXPORTER_OTLP_HEADERS, and the contents of KAI_AUTH_FILE, KAI_TLS_CERT_FILE, KAI_TLS_KEY_FILE, KAI_TLS_CLIENT_CA_FILE and OTEL_EXPORTER_OTLP_HEADERS_FILE. Instances read them at startup; the values never enter the state or metadata."
+  description = "Secret Manager secrets (projects/P/secrets/S) for KAI_CLUSTER_SECRET, KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN, KAI_BACKUP_KEY, KAI_GOSSIP_KEY, OTEL_EXPORTER_OTLP_HEADERS, and the contents of KAI_AUTH_FILE, KAI_TLS_CERT_FILE, KAI_TLS_KEY_FILE, KAI_TLS_CLIENT_CA_FILE and OTEL_EXPORTER_OTLP_HEADERS_FILE. Without KAI_CLUSTER_SECRET, the module generates one. Instances read them at startup; the values never enter the state or metadata."
   type        = map(string)
   default     = {}
   validation {
@@ -202,7 +206,7 @@ variable "secrets" {
 }
 
 variable "settings" {
-  description = "Additional KAI_ and OTEL_ variables; a null value omits one. The module sets KAI_HIBERNATE=true and KAI_BACKUP_CONTINUOUS=5s. Without KAI_MEMORY_LIMIT, Kai uses three quarters of the memory, and KAI_CACHE_BYTES defaults to one quarter."
+  description = "Additional KAI_ and OTEL_ variables; a null value omits one. KAI_HIBERNATE=false and KAI_BACKUP_CONTINUOUS=0 turn off hibernation and continuous backup. Without KAI_MEMORY_LIMIT, Kai uses three quarters of the memory, and KAI_CACHE_BYTES defaults to one quarter."
   type        = map(string)
   default     = {}
   validation {

@@ -1,11 +1,11 @@
 terraform {
-  # 1.9: validations may name other variables.
-  required_version = ">= 1.9"
+  # Write-only arguments set this minimum, and that of the provider.
+  required_version = ">= 1.11"
 
   required_providers {
     google = {
       source  = "hashicorp/google"
-      version = ">= 6.0, < 8.0"
+      version = ">= 6.30, < 8.0"
     }
   }
 }

@@ -1,7 +1,7 @@
 # The temporary cluster of make prove-aws, which applies and destroys a copy of this directory.
 
 terraform {
-  required_version = ">= 1.9"
+  required_version = ">= 1.11"
   required_providers {
     aws = {
       source  = "hashicorp/aws"
@@ -16,7 +16,7 @@ variable "run" {
 }
 
 variable "secrets" {
-  description = "Values of the secrets, by variable. They enter the state, which is deleted with the cluster."
+  description = "Values of the secrets, by variable."
   type        = map(string)
   sensitive   = true
 }
@@ -45,8 +45,9 @@ resource "aws_secretsmanager_secret" "kai" {
 resource "aws_secretsmanager_secret_version" "kai" {
   for_each = aws_secretsmanager_secret.kai
 
-  secret_id     = each.value.arn
-  secret_string = var.secrets[each.key]
+  secret_id                = each.value.arn
+  secret_string_wo         = var.secrets[each.key]
+  secret_string_wo_version = 1
 }
 
 module "kai" {

@@ -42,7 +42,7 @@ variables {
 
 run "least" {
   assert {
-    condition     = [for s in jsondecode(aws_iam_role_policy.node.policy).Statement : s.Sid] == ["FindPeers", "ComeAndGo", "ListSnapshots", "Snapshots", "Log", "SnapshotKey", "FindTargetGroup", "TakeTraffic"]
+    condition     = [for s in jsondecode(aws_iam_role_policy.node.policy).Statement : s.Sid] == ["FindPeers", "ComeAndGo", "ListSnapshots", "Snapshots", "Log", "SnapshotKey", "Secrets", "FindTargetGroup", "TakeTraffic"]
     error_message = "these statements, and no others"
   }
   assert {
@@ -100,7 +100,7 @@ run "least" {
     error_message = "the bucket's key, through S3 only"
   }
   assert {
-    condition     = jsondecode(aws_iam_role_policy.node.policy).Statement[7] == { Sid = "TakeTraffic", Effect = "Allow", Action = "elasticloadbalancing:RegisterTargets", Resource = aws_lb_target_group.kai.arn }
+    condition     = jsondecode(aws_iam_role_policy.node.policy).Statement[8] == { Sid = "TakeTraffic", Effect = "Allow", Action = "elasticloadbalancing:RegisterTargets", Resource = aws_lb_target_group.kai.arn }
     error_message = "registration with its own target group"
   }
   assert {
@@ -145,7 +145,7 @@ run "more_if_asked_for" {
       Sid      = "Secrets"
       Effect   = "Allow"
       Action   = "secretsmanager:GetSecretValue"
-      Resource = ["arn:aws:secretsmanager:eu-central-1:123456789012:secret:shop/backup-a1b2c3"]
+      Resource = ["arn:aws:secretsmanager:eu-central-1:123456789012:secret:shop/backup-a1b2c3", aws_secretsmanager_secret.cluster[0].arn]
     }
     error_message = "the secrets that are named"
   }

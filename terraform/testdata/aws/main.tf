@@ -34,7 +34,6 @@ module "complete" {
 
 module "spot_mixed" {
   source                    = "../../aws/examples/spot-mixed"
-  secrets                   = local.secrets
   image                     = "registry.example/kai:v1"
   vpc_id                    = "vpc-1"
   on_demand_subnet_ids      = ["subnet-a", "subnet-b"]

@@ -25,7 +25,6 @@ module "minimal" {
 
 module "spot_mixed" {
   source     = "../../gcp/examples/spot-mixed"
-  secrets    = local.secrets
   project    = local.project
   image      = local.image
   subnetwork = local.subnetwork

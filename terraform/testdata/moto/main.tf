@@ -15,17 +15,18 @@ provider "aws" {
   max_retries                 = 2
 
   endpoints {
-    autoscaling = var.moto
-    cloudwatch  = var.moto
-    dynamodb    = var.moto
-    ec2         = var.moto
-    elbv2       = var.moto
-    iam         = var.moto
-    kms         = var.moto
-    logs        = var.moto
-    s3          = var.moto
-    s3control   = var.moto
-    sts         = var.moto
+    autoscaling    = var.moto
+    cloudwatch     = var.moto
+    dynamodb       = var.moto
+    ec2            = var.moto
+    elbv2          = var.moto
+    iam            = var.moto
+    kms            = var.moto
+    logs           = var.moto
+    s3             = var.moto
+    s3control      = var.moto
+    secretsmanager = var.moto
+    sts            = var.moto
   }
 }
 

@@ -1,11 +1,11 @@
 # Four nodes on demand in two zones, two on spot in the third: one of each record's three replicas is on spot, and a quorum never is.
 
 terraform {
-  required_version = ">= 1.9"
+  required_version = ">= 1.11"
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = ">= 5.82, < 7.0"
+      version = ">= 5.89, < 7.0"
     }
   }
 }
@@ -36,12 +36,13 @@ variable "client_security_group_ids" {
 }
 
 variable "secrets" {
-  description = "ARNs of Secrets Manager secrets that each hold the output of kai keygen. For a cluster that already runs without them, see Protection in ../../README.md first."
-  type        = object({ KAI_CLUSTER_SECRET = string, KAI_ADMIN_TOKEN = string, KAI_ADMIN_READ_TOKEN = string })
+  description = "ARNs of Secrets Manager secrets, by variable, such as KAI_ADMIN_TOKEN. Without KAI_CLUSTER_SECRET, the module generates one."
+  type        = map(string)
+  default     = {}
 }
 
 variable "settings" {
-  description = "Additional KAI_ and OTEL_ variables. Clients that send expiry times, as session stores do, need KAI_EXPIRATION=true."
+  description = "Additional KAI_ and OTEL_ variables."
   type        = map(string)
   default     = {}
 }

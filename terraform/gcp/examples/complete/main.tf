@@ -1,11 +1,11 @@
 # All options: a dedicated network with Cloud NAT, five nodes in three zones, encrypted snapshots.
 
 terraform {
-  required_version = ">= 1.9"
+  required_version = ">= 1.11"
   required_providers {
     google = {
       source  = "hashicorp/google"
-      version = ">= 6.0, < 8.0"
+      version = ">= 6.30, < 8.0"
     }
   }
 }
@@ -32,12 +32,13 @@ variable "repository" {
 }
 
 variable "secrets" {
-  description = "Secret Manager secrets (projects/P/secrets/S) that each hold the output of kai keygen. For a cluster that already runs without them, see Protection in ../../README.md first."
-  type        = object({ KAI_CLUSTER_SECRET = string, KAI_ADMIN_TOKEN = string, KAI_ADMIN_READ_TOKEN = string })
+  description = "Secret Manager secrets (projects/P/secrets/S), by variable, such as KAI_ADMIN_TOKEN. Without KAI_CLUSTER_SECRET, the module generates one."
+  type        = map(string)
+  default     = {}
 }
 
 variable "settings" {
-  description = "Additional KAI_ and OTEL_ variables. Clients that send expiry times, as session stores do, need KAI_EXPIRATION=true."
+  description = "Additional KAI_ and OTEL_ variables."
   type        = map(string)
   default     = {}
 }
@@ -61,12 +62,6 @@ variable "notification_channels" {
 
 variable "deletion_protection" {
   description = "Make terraform destroy fail. To delete the cluster and its backups, first apply with false."
-  type        = bool
-  default     = true
-}
-
-variable "retain_disks" {
-  description = "Keep the data disks of deleted instances, which are billed until you delete them. For a trial, set it to false from the first apply."
   type        = bool
   default     = true
 }
@@ -126,7 +121,7 @@ module "kai" {
   client_cidrs      = [local.cidr]
   admin_cidrs       = [local.cidr]
   iap_ssh           = true
-  data_disk         = { size = 200, retain = var.retain_disks }
+  data_disk         = { size = 200 }
   secrets           = local.secrets
   settings          = var.settings
   backup            = { interval = "30m", keep = 48 }
