@@ -22,15 +22,13 @@ secret:
   # The Secret whose keys become variables of the nodes. The default is the name of the cluster.
   name: ""
   # Generates the cluster secret and both admin tokens at installation, unless the Secret exists.
-  # Set this to false with tools that render the chart without the cluster, such as Argo CD.
+  # Tools that render the chart without the cluster, such as Argo CD, generate nothing: create the Secret yourself.
   create: true
 # Names of further Secrets, such as certificates and users. Each is mounted at /etc/kai/NAME.
 mountSecrets: []
 
 # Further variables, except secrets and those that other values set.
 settings:
-  # Sessions, caches and rate limiters set expiry times, which the nodes refuse without this:
-  # KAI_EXPIRATION: true
   # Makes an empty cluster secret an error.
   KAI_CLUSTER_TLS_MODE: require
   # Leaves time for a volume to attach to another machine.
@@ -44,7 +42,7 @@ storage:
 resources:
   requests: { cpu: "1", memory: 2Gi }
   limits: { memory: 4Gi }
-# Must be longer than KAI_DRAIN_TIMEOUT, which is 100s with hibernation and otherwise 0s.
+# The time in which a stopping pod finishes its requests and, if all pods stop, hibernates.
 terminationGracePeriodSeconds: 120
 
 zones:
@@ -78,13 +76,13 @@ service:
 backup:
   # s3://BUCKET?region=REGION&prefix=DIR/ or gs://BUCKET?prefix=DIR/. Empty disables backups.
   url: ""
-  # The time between uploads of changed records, such as 5s. Empty disables continuous backup.
+  # The time between uploads of changed records. Empty means 5s, and 0s disables continuous backup.
   continuous: ""
   # How long a quorum or all pods must be lost before the others continue from the bucket, such as 5m. That gives up the
   # last writes even if the volumes are intact: see docs/disaster-recovery.md. Empty waits for an operator.
   autoRecover: ""
-  # Saves the cluster in the bucket when all pods stop, so that pods with empty volumes can resume it.
-  hibernate: false
+  # With a bucket, saves the cluster in it when all pods stop, so that pods with empty volumes can resume it.
+  hibernate: true
   # Restores the newest backup into a temporary volume of storage.size, and compares every key.
   drill:
     enabled: false

@@ -24,5 +24,3 @@ data:
   KAI_MEMORY_LIMIT: 2GiB
   KAI_QUORUM: "3:2:2"
   KAI_REPLACE_AFTER: 15m
-  # Sessions, caches and rate limiters set expiry times, which the nodes refuse without this:
-  # KAI_EXPIRATION: "true"

@@ -28,11 +28,11 @@
 {{- /* A node that sized itself by the higher limit could be evicted. */}}
 {{- $_ = set $all "KAI_MEMORY_LIMIT" (printf "%sB" .Values.resources.requests.memory) }}
 {{- /* A pod that stops returns with its volume, so it hands nothing over. */}}
-{{- $_ = set $all "KAI_DRAIN_TIMEOUT" (ternary "100s" "0s" $backup.hibernate) }}
+{{- $_ = set $all "KAI_DRAIN_TIMEOUT" "0s" }}
 {{- with $backup.url }}{{ $_ = set $all "KAI_BACKUP_URL" . }}{{ end }}
 {{- with $backup.continuous }}{{ $_ = set $all "KAI_BACKUP_CONTINUOUS" . }}{{ end }}
 {{- with $backup.autoRecover }}{{ $_ = set $all "KAI_AUTO_RECOVER" . }}{{ end }}
-{{- if $backup.hibernate }}{{ $_ = set $all "KAI_HIBERNATE" "true" }}{{ end }}
+{{- if $backup.url }}{{ $_ = set $all "KAI_HIBERNATE" (toString $backup.hibernate) }}{{ end }}
 {{- range $key, $value := .Values.settings }}
 {{- /* toString would write 1048576 as 1.048576e+06. */}}
 {{- $_ = set $all $key (ternary $value (toJson $value) (kindIs "string" $value)) }}

@@ -11,14 +11,14 @@
   {{- fail (printf "%d replicas are too few for the quorum %s: raise replicas, or %s" $replicas .Values.quorum
     "install a single node with quorum=1:1:1") }}
 {{- end }}
-{{- if and (not $backup.url) (or $backup.continuous $backup.hibernate $backup.drill.enabled $backup.restoreArgs) }}
-  {{- fail "continuous backup, hibernation, drills and restores need a bucket: set backup.url" }}
+{{- if and (not $backup.url) (or $backup.continuous $backup.autoRecover $backup.drill.enabled $backup.restoreArgs) }}
+  {{- fail "continuous backup, unattended recovery, drills and restores need a bucket: set backup.url" }}
 {{- end }}
-{{- if and $backup.autoRecover (not $backup.continuous) }}
-  {{- fail "backup.autoRecover needs continuous backup: set backup.continuous" }}
+{{- if and $backup.autoRecover (regexMatch "^0+[a-z]" (toString $backup.continuous)) }}
+  {{- fail "backup.autoRecover needs continuous backup: remove backup.continuous" }}
 {{- end }}
-{{- if and $backup.hibernate (lt (int .Values.terminationGracePeriodSeconds) 120) }}
-  {{- fail "backup.hibernate needs a terminationGracePeriodSeconds of at least 120" }}
+{{- if and $backup.url $backup.hibernate (lt (int .Values.terminationGracePeriodSeconds) 120) }}
+  {{- fail "hibernation needs a terminationGracePeriodSeconds of at least 120: raise it, or set backup.hibernate=false" }}
 {{- end }}
 {{- if hasKey .Values.podLabels "app.kubernetes.io/name" }}
   {{- fail "podLabels must not contain app.kubernetes.io/name, which selects the pods: use nameOverride" }}

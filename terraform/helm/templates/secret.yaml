@@ -1,5 +1,10 @@
 {{- $secret := include "kai.secret" . }}
-{{- if and .Values.secret.create .Release.IsInstall (not (lookup "v1" "Secret" .Release.Namespace $secret)) -}}
+{{- /*
+Without a cluster, as with Argo CD, every rendering looks like an installation and finds no Secret, so it would replace
+the keys. The lookup of a list is empty only then.
+*/}}
+{{- if and .Values.secret.create .Release.IsInstall (lookup "v1" "Secret" .Release.Namespace "")
+  (not (lookup "v1" "Secret" .Release.Namespace $secret)) -}}
 # A hook is not part of the release, so no upgrade, rollback or uninstallation changes the keys.
 apiVersion: v1
 kind: Secret

@@ -10,10 +10,6 @@ data:
   # The number of pods at installation. Only a bootstrap and a resume wait for that many.
   KAI_BOOTSTRAP_EXPECT: {{ max .Values.replicas (include "kai.copies" .) | quote }}
   {{- include "kai.settings" . | nindent 2 }}
-  {{- if not (hasKey .Values.settings "KAI_EXPIRATION") }}
-  # Sessions, caches and rate limiters set expiry times, which the nodes refuse without this:
-  # KAI_EXPIRATION: "true"
-  {{- end }}
 {{- if not .Values.serviceAccountName }}
 ---
 apiVersion: v1

@@ -125,6 +125,7 @@ func TestManifestsAreCurrent(t *testing.T) {
 
 func TestKaiAcceptsTheChartsSettings(t *testing.T) {
 	r := render(t, "--values", allValues)
+	r.secret = renderSecret(t, false)
 	config := exec.CommandContext(t.Context(), buildKai(t), "config")
 	config.Env = []string{"KAI_ADVERTISE=127.0.0.1"}
 	for name, value := range r.config.Data {
@@ -141,7 +142,7 @@ func TestKaiAcceptsTheChartsSettings(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"KAI_MAX_VALUE_BYTES": "8388608", "KAI_EXPIRATION": "true", "KAI_MEMORY_LIMIT": "8GiB",
-		"KAI_BOOTSTRAP_EXPECT": "6", "KAI_DRAIN_TIMEOUT": "100s", "KAI_DISCOVERY": "dns:sessions-nodes:11213",
+		"KAI_BOOTSTRAP_EXPECT": "6", "KAI_DRAIN_TIMEOUT": "0s", "KAI_DISCOVERY": "dns:sessions-nodes:11213",
 		"KAI_BACKUP_URL": "s3://snapshots?region=eu-central-1&prefix=kai/",
 	} {
 		if got := r.config.Data[name]; got != want {
@@ -183,8 +184,18 @@ func TestOnlyNewSettingsOutdateThePods(t *testing.T) {
 	if pods(render(t, "--set=settings.KAI_EXPIRATION=true")) == pods(before) {
 		t.Error("a rollout would not apply new settings")
 	}
-	if render(t, "--is-upgrade").secret.Name != "" {
-		t.Error("an upgrade generates keys")
+}
+
+func TestABucketTurnsOnHibernationAndContinuousBackup(t *testing.T) {
+	for values, want := range map[string]string{
+		"backup.url=":       " ",
+		"backup.url=s3://b": "true ", // the node's default
+		"backup.url=s3://b,backup.hibernate=false,backup.continuous=0s": "false 0s",
+	} {
+		settings := render(t, "--set", values).config.Data
+		if got := settings["KAI_HIBERNATE"] + " " + settings["KAI_BACKUP_CONTINUOUS"]; got != want {
+			t.Errorf("%s gives %q, want %q", values, got, want)
+		}
 	}
 }
 
@@ -226,12 +237,14 @@ func TestChartRefusesMistakes(t *testing.T) {
 		"replicas=2":                     "too few for the quorum",
 		"resources.requests.memory=2GB":  "memory",
 		"backup.url=file:///data/backup": "url",
-		"backup.hibernate=true":          "set backup.url",
-		"backup.autoRecover=5m":          "set backup.continuous",
+		"backup.autoRecover=5m":          "set backup.url",
 		"settings.KAI_ADMIN_TOKEN=x":     "add it to the Secret sessions",
 		"settings.KAI_QUORUM=1:1:1":      "set quorum instead",
 		"settings.KAI_LISTEN=:1":         "the chart sets this variable",
 		"nameOverride=my.cache":          "cannot name a Service",
+
+		"backup.url=s3://b,backup.autoRecover=5m,backup.continuous=0s": "remove backup.continuous",
+		"backup.url=s3://b,terminationGracePeriodSeconds=30":           "at least 120",
 	} {
 		out, err := helm(t, "template", "sessions", chart, "--set", values)
 		if err == nil || !strings.Contains(string(out), want) {
