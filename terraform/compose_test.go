@@ -58,6 +58,28 @@ func serves(t *testing.T, services map[string]composeService, hostPort string) {
 	}
 }
 
+func TestComposeNodesShareTheGeneratedSecret(t *testing.T) {
+	services := composeServices(t)
+	generator := services["secret"]
+	written := generator.inVolume(generator.Command[len(generator.Command)-1])
+	for _, name := range []string{"kai-1", "kai-2", "kai-3"} {
+		node := services[name]
+		if got := node.inVolume(node.Environment["KAI_CLUSTER_SECRET_FILE"]); got != written || got == "" {
+			t.Errorf("%s reads its secret from %q, but it is in %q", name, got, written)
+		}
+	}
+}
+
+// inVolume returns the volume and the name of the file that the container sees at path, or "".
+func (s composeService) inVolume(path string) string {
+	for _, volume := range s.Volumes {
+		if parts := strings.Split(volume, ":"); parts[1] == filepath.Dir(path) {
+			return parts[0] + "/" + filepath.Base(path)
+		}
+	}
+	return ""
+}
+
 func TestComposeMonitoringIsPinnedAndLocal(t *testing.T) {
 	services := composeServices(t)
 	for _, name := range []string{"prometheus", "grafana", "jaeger"} {
@@ -90,8 +112,8 @@ func TestComposePrometheusFindsItsFilesAndNodes(t *testing.T) {
 	contains(t, read(t, prometheus.mounted(t, config.Rules[0])), "- alert: ")
 	job := config.Jobs[0]
 	contains(t, read(t, prometheus.mounted(t, prometheus.Entrypoint[1])), ">"+job.Authorization["credentials_file"]+")")
-	for name, s := range services {
-		if s.Profiles == nil && !slices.Contains(job.Static[0].Targets, name+":11214") {
+	for name := range services {
+		if strings.HasPrefix(name, "kai-") && !slices.Contains(job.Static[0].Targets, name+":11214") {
 			t.Errorf("%s is not scraped", name)
 		}
 	}
@@ -160,7 +182,7 @@ func TestComposePrometheusRefusesHalfASetup(t *testing.T) {
 	}
 }
 
-// Docker Compose accepts the file, and the nodes get an endpoint and secrets only when asked.
+// Docker Compose accepts the file, and the nodes get an endpoint and tokens only when asked.
 func TestComposeConfig(t *testing.T) {
 	if _, err := exec.LookPath("docker-compose"); err != nil {
 		missing(t, "docker-compose")
@@ -178,22 +200,22 @@ func TestComposeConfig(t *testing.T) {
 
 	plain := resolve()
 	for name, value := range plain["kai-1"].Environment {
-		if value != "" && name != "KAI_DISCOVERY" && name != "KAI_BOOTSTRAP_EXPECT" {
+		if value != "" && name != "KAI_DISCOVERY" && name != "KAI_BOOTSTRAP_EXPECT" && name != "KAI_CLUSTER_SECRET_FILE" {
 			t.Errorf("without the profile, a node has %s=%s", name, value)
 		}
 	}
-	full := resolve("COMPOSE_PROFILES=monitoring", "KAI_EXPIRATION=true",
-		"KAI_CLUSTER_SECRET=s", "KAI_ADMIN_TOKEN=a", "KAI_ADMIN_READ_TOKEN=r")
-	if len(plain) != 3 || len(full) != 6 {
+	full := resolve("COMPOSE_PROFILES=monitoring", "KAI_EXPIRATION=false",
+		"KAI_ADMIN_TOKEN=a", "KAI_ADMIN_READ_TOKEN=r")
+	if len(plain) != 4 || len(full) != 7 {
 		t.Errorf("%d services without the profile and %d with it", len(plain), len(full))
 	}
 	for _, name := range []string{"kai-1", "kai-2", "kai-3"} {
 		env := full[name].Environment
-		if env["KAI_CLUSTER_SECRET"]+env["KAI_ADMIN_TOKEN"]+env["KAI_ADMIN_READ_TOKEN"] != "sar" {
+		if env["KAI_ADMIN_TOKEN"]+env["KAI_ADMIN_READ_TOKEN"] != "ar" {
 			t.Errorf("%s lacks a secret: %v", name, env)
 		}
-		if env["KAI_EXPIRATION"] != "true" {
-			t.Errorf("%s refuses expiry: %v", name, env)
+		if env["KAI_EXPIRATION"] != "false" {
+			t.Errorf("%s ignores KAI_EXPIRATION: %v", name, env)
 		}
 		endpoint, err := url.Parse(env["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"])
 		check(t, err)

@@ -1,11 +1,10 @@
 # A cluster of three nodes on one Docker host. From the repository root:
 #
 #   make image
-#   KAI_EXPIRATION=true docker compose -f terraform/compose/compose.yaml up --wait
+#   docker compose -f terraform/compose/compose.yaml up --wait
 #
-# Without KAI_EXPIRATION=true the nodes refuse writes with an expiry time, which session stores and most caches send.
-# IMAGE selects another image, and BIND another host address for the nodes' published ports. KAI_CLUSTER_SECRET,
-# KAI_ADMIN_TOKEN and KAI_ADMIN_READ_TOKEN reach the nodes if they are set.
+# IMAGE selects another image, and BIND another host address for the nodes' published ports. KAI_ADMIN_TOKEN, which
+# the console needs, and KAI_ADMIN_READ_TOKEN reach the nodes if they are set.
 #
 # COMPOSE_PROFILES=monitoring adds Grafana (http://127.0.0.1:3000), Prometheus and Jaeger; see docs/monitoring.md.
 name: kai
@@ -16,7 +15,7 @@ x-node: &node
     KAI_DISCOVERY: static:kai-1:11213,kai-2:11213,kai-3:11213
     KAI_BOOTSTRAP_EXPECT: "3"
     KAI_EXPIRATION:
-    KAI_CLUSTER_SECRET:
+    KAI_CLUSTER_SECRET_FILE: /secret/cluster
     KAI_CLUSTER_TLS_MODE:
     KAI_ADMIN_TOKEN:
     KAI_ADMIN_READ_TOKEN:
@@ -24,6 +23,8 @@ x-node: &node
     OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: ${COMPOSE_PROFILES:+http://jaeger:4318/v1/traces}
     OTEL_TRACES_SAMPLER:
     OTEL_TRACES_SAMPLER_ARG:
+  depends_on:
+    secret: { condition: service_completed_successfully }
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
@@ -38,21 +39,31 @@ x-monitoring: &monitoring
   restart: unless-stopped
 
 services:
+  # Generates the cluster secret once. A new volume at /data belongs to the image's user.
+  secret:
+    image: ${IMAGE:-kai:dev}
+    command: [keygen, --file, /data/cluster]
+    volumes: ["secret:/data"]
+    healthcheck: { disable: true }
+    network_mode: none
+    read_only: true
+    cap_drop: [ALL]
+
   kai-1:
     <<: *node
     hostname: kai-1
     ports: ["${BIND:-127.0.0.1}:11211:11211", "${BIND:-127.0.0.1}:11214:11214"]
-    volumes: ["data-1:/data"]
+    volumes: ["data-1:/data", "secret:/secret:ro"]
   kai-2:
     <<: *node
     hostname: kai-2
     ports: ["${BIND:-127.0.0.1}:11221:11211", "${BIND:-127.0.0.1}:11224:11214"]
-    volumes: ["data-2:/data"]
+    volumes: ["data-2:/data", "secret:/secret:ro"]
   kai-3:
     <<: *node
     hostname: kai-3
     ports: ["${BIND:-127.0.0.1}:11231:11211", "${BIND:-127.0.0.1}:11234:11214"]
-    volumes: ["data-3:/data"]
+    volumes: ["data-3:/data", "secret:/secret:ro"]
 
   prometheus:
     <<: *monitoring
@@ -105,4 +116,5 @@ volumes:
   data-1:
   data-2:
   data-3:
+  secret:
   prometheus:

@@ -51,7 +51,7 @@ func newNodes(dir string, command []string) ([]*node, error) {
 			"KAI_CLUSTER=demo", "KAI_CLUSTER_SECRET=" + base64.StdEncoding.EncodeToString(secret),
 			"HOSTNAME=" + n.name, "KAI_DATA_DIR=./" + n.name, fmt.Sprint("KAI_ZONE=zone-", i+1),
 			"KAI_BACKUP_URL=./bucket",
-			"KAI_PARTITIONS=64", "KAI_MEMORY_LIMIT=512MiB", "KAI_EXPIRATION=true", "KAI_LOG_FORMAT=text",
+			"KAI_PARTITIONS=64", "KAI_MEMORY_LIMIT=512MiB", "KAI_LOG_FORMAT=text",
 			"KAI_DRAIN_TIMEOUT=0s", "KAI_HIBERNATE=false", // saving the cluster would only delay the cleanup
 		}
 		nodes = append(nodes, n)
