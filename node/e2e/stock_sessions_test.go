@@ -9,7 +9,6 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -28,8 +27,7 @@ SESSION_ENGINE = "django.contrib.sessions.backends.cache"
 // discovery, a secret and a bucket set. Pages may fail, but each stored session must keep its count.
 func TestClientsKeepStockSessions(t *testing.T) {
 	clientsBuild(t)
-	c := prepare(t, 3, "KAI_BOOTSTRAP_EXPECT=", "KAI_BACKUP_URL=file://"+t.TempDir(),
-		"KAI_CLUSTER_SECRET="+strings.Repeat("A", 43)+"=").found()
+	c := start(t, 3, "KAI_BOOTSTRAP_EXPECT=", "KAI_BACKUP_URL=file://"+t.TempDir(), rig.WiredSecret)
 	whole := func() {
 		c.Again()
 		rig.Eventually(t, 3*rig.Slow, "all nodes have their replicas", func() error { return c.Balanced(3 * 1024) })
