@@ -41,7 +41,7 @@ func (o *Options) forTable() *badgertable.Options {
 	return &badgertable.Options{
 		Dir: o.Dir, Logger: o.Logger, TableMemoryBytes: o.TableMemoryBytes, MemTableBytes: o.MemTableBytes,
 		MemTables: o.MemTables, BlockCacheBytes: o.BlockCacheBytes,
-		CheckDescriptors: o.fds.check, Patient: o.fds.patient, Salvage: o.Salvage,
+		CheckDescriptors: o.fds.check, Patient: o.fds.patient, Salvage: o.Salvage, OnlyCopy: o.Alone,
 	}
 }
 

@@ -58,6 +58,9 @@ func (s *Store) discardBlocks(p ring.Partition) error {
 	if s.badger == nil {
 		return nil
 	}
+	if err := s.badger.GiveUpRetries(); err != nil {
+		return err
+	}
 	err := s.badger.DiscardDamage(tableRange(p, nil))
 	if err == nil {
 		err = s.badger.DiscardPieces()

@@ -78,13 +78,22 @@ func (r *replay) isUnreadable(buf []byte, off int) bool {
 	return slices.ContainsFunc(r.unreadable, func(p medium.Part) bool { return p.From < to && from < p.To })
 }
 
-// keepHarmed sets aside the segments in which the replay has given up bytes. They are not used again.
+// keepHarmed sets aside the segments in which the replay has given up bytes. They are not used again, but the records
+// that it has passed over are read again later.
 func (r *replay) keepHarmed() error {
+	disk := r.s.osDisk()
+	if disk == nil || r.s.badger == nil {
+		return nil
+	}
 	for seq := range r.harmed {
-		if disk := r.s.osDisk(); disk != nil && r.s.badger != nil {
-			if err := r.s.badger.SetAside(disk.path(segmentName(seq))); err != nil {
-				return err
-			}
+		if err := r.s.badger.SetAside(disk.path(segmentName(seq))); err != nil {
+			return err
+		}
+	}
+	for _, entry := range r.skipped {
+		entry.Name = disk.path(entry.Name)
+		if err := r.s.badger.KeepForRetry(entry); err != nil {
+			return err
 		}
 	}
 	return nil

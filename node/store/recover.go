@@ -176,6 +176,7 @@ type replay struct {
 	rows     map[string]Row // by table key, the newest
 	bytes    int
 	lost     []ring.Partition // those of the damaged records
+	skipped  []medium.Part    // the records of the log that it has passed over
 	harmed   map[uint64]bool  // the segments with unreadable sectors or damaged records
 	unneeded bool             // the table has all of the log
 	interval bool             // what was acknowledged need not have been synced

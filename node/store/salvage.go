@@ -57,15 +57,20 @@ func (s *Store) takeSuspects() []ring.Partition {
 	return slices.Sorted(maps.Keys(s.salvage.suspects))
 }
 
-// salvageLoop removes the damage that reads have met, and settles the table's losses.
+// salvageLoop removes the damage that reads have met, retries what a start has gone on without, and settles the
+// table's losses.
 func (s *Store) salvageLoop(t *badgertable.Table, stop <-chan struct{}) {
 	var said lograte.Limiter
-	for {
+	for pause := settleRetry; ; {
 		var failure error
 		for _, p := range s.takeSuspects() { // after a failure, the next read that fails asks again
 			failure = cmp.Or(failure, s.salvagePartition(t, p))
 		}
 		var retry <-chan time.Time
+		if slices.ContainsFunc(s.accounted(), s.HasLost) && t.AwaitsRetry() {
+			failure, retry = cmp.Or(failure, s.reinstate(t)), time.After(pause)
+			pause = min(2*pause, maxReinstatePause)
+		}
 		if err := s.settleLosses(t); err != nil {
 			failure, retry = err, time.After(settleRetry)
 		}

@@ -63,7 +63,8 @@ func (s *Store) dissolveIfDamaged(p ring.Partition, files *basefile.Set, f *base
 	for _, between := range remains.Lost {
 		lost = append(lost, medium.Part{Name: path, From: between[0], To: between[1]})
 	}
-	mayReturn := len(r.Unreadable) > 0 || int64(len(r.Bytes)) < size
+	// The drive may also return the right bytes later, which matters if no other node has them.
+	mayReturn := len(r.Unreadable) > 0 || int64(len(r.Bytes)) < size || onDisk && s.opts.Alone()
 	if mayReturn && len(lost) > 0 && !force && !s.unneeded([]ring.Partition{p}, lost) {
 		return false, cmp.Or(r.Err(), cause)
 	}

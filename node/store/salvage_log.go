@@ -5,6 +5,7 @@ import (
 
 	"kai/node/internal/base/bitflip"
 	"kai/node/internal/storage/badgertable"
+	"kai/node/internal/storage/medium"
 	"kai/node/record"
 )
 
@@ -32,6 +33,7 @@ func (r *replay) passDamage(seq uint64, buf []byte, off int) (next int, ok bool)
 	}
 	r.s.applied.follow(&e)
 	r.lost, r.harmed[seq] = append(r.lost, e.p), true
+	r.skipped = append(r.skipped, medium.Part{Name: segmentName(seq), From: int64(off), To: int64(off + size)})
 	r.s.log.Error(recordsLost, "partition", e.p, "file", segmentName(seq), "offset", off)
 	return off + size, true
 }

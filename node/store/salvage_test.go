@@ -27,6 +27,9 @@ type salvaged struct {
 	dir    string
 	stop   func()
 	stamps map[string]uint64
+	alone  bool
+	// wide allows records that span several sectors.
+	wide bool
 }
 
 func newSalvaged(t *testing.T) *salvaged {
@@ -52,7 +55,10 @@ func (v *salvaged) open() (err error) {
 	o := small(Options{Dir: v.dir, Salvage: true, Blobs: yes, BlobBytes: 2000, VerifyEvery: -1})
 	forking.Unlock()
 	o.MemTableBytes, o.OverlayBytes, o.SegmentBytes = 128<<10, 128<<10, 64<<10
-	o.Bases.Allowed = yes
+	if v.wide {
+		o.MaxRecordBytes = 16 << 10
+	}
+	o.Bases.Allowed, o.Alone = yes, func() bool { return v.alone }
 	if v.Store, err = Open(o); err == nil {
 		v.WatchDamage(func(ring.Partition, damage.Kind) {})
 	}

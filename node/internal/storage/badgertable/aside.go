@@ -20,7 +20,7 @@ import (
 const (
 	// asideSuffix names damaged bytes, or a damaged file.
 	asideSuffix = ".damaged"
-	// originalSuffix names a file with unreadable sectors that a start has replaced by a copy. The replacement is
+	// originalSuffix names a damaged file that a start has replaced by a copy. The replacement is
 	// provisional until the table is written to, so a start that fails costs nothing if the error passes later.
 	originalSuffix = ".unreadable"
 )
@@ -66,8 +66,11 @@ func link(name, as string) error {
 // SetAside keeps a damaged file of the store until RemoveSetAside. The caller may remove it, but must not write to it.
 func (t *Table) SetAside(name string) error { return keepFile(t.current.Load().dir, name, name) }
 
-// RemoveSetAside deletes the damaged bytes that have been kept for that long.
+// RemoveSetAside deletes the damaged bytes that have been kept for that long. No record may be missing.
 func (t *Table) RemoveSetAside(age time.Duration) error {
+	if err := t.GiveUpRetries(); err != nil {
+		return err
+	}
 	return eachFile(t.current.Load().dir, asideSuffix, func(name string) error {
 		info, err := os.Stat(name)
 		if err != nil || time.Since(info.ModTime()) < age {
@@ -82,6 +85,19 @@ func (t *Table) RemoveSetAside(age time.Duration) error {
 func (s *salvager) replaceUnreadable(name string, r *medium.Reading) error {
 	s.log.Warn("store_sectors_unreadable: the file is replaced by a copy without them; check the disk",
 		"error", r.Err())
+	return replaceBy(name, r)
+}
+
+// replaceByCopy lets a start empty wrong blocks of a file without writing to their sectors.
+func replaceByCopy(name string) error {
+	r, err := medium.Await(name, 0, medium.Whole)
+	if err != nil {
+		return err
+	}
+	return replaceBy(name, r)
+}
+
+func replaceBy(name string, r *medium.Reading) error {
 	if err := link(name, name+originalSuffix); err != nil {
 		return err
 	}

@@ -110,7 +110,8 @@ func (db *database) checkRowsRead(inputs []uint64, read uint64) error {
 			return nil
 		})
 		if errors.Is(err, record.ErrCorrupt) {
-			err = cmp.Or(db.opts.verifyFile(names[len(names)-1], true), errors.New("a compaction has met damage"))
+			err = cmp.Or(db.opts.verifyFile(names[len(names)-1], forCompaction),
+				errors.New("a compaction has met damage"))
 		}
 		if err != nil {
 			return err
@@ -120,7 +121,7 @@ func (db *database) checkRowsRead(inputs []uint64, read uint64) error {
 		return nil
 	}
 	for _, name := range names {
-		if err := db.opts.verifyFile(name, true); err != nil {
+		if err := db.opts.verifyFile(name, forCompaction); err != nil {
 			return err
 		}
 	}
@@ -131,6 +132,8 @@ func (db *database) checkRowsRead(inputs []uint64, read uint64) error {
 	}
 	return err
 }
+
+var forCompaction = salvageJob{inUse: true, compacting: true}
 
 // countMerged returns the number of distinct rows in the named files and the open ones.
 func countMerged(names []string, open []y.Iterator) (rows uint64, err error) {

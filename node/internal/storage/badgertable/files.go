@@ -72,7 +72,7 @@ func checkAfterCrash(dir string, o Options) error {
 		if bytes.Contains(words, found(name)) {
 			return nil
 		}
-		err := o.verifyFile(name, false)
+		err := o.verifyFile(name, salvageJob{})
 		if err == nil {
 			noteFound(o.Dir, name)
 		}
@@ -131,7 +131,7 @@ func (t *Table) Verify(pause func(took time.Duration) error) error {
 	var left Unreadable
 	for _, name := range names {
 		began := time.Now()
-		if err := left.absorb(t.opts.verifyFile(name, true)); err != nil {
+		if err := left.absorb(t.opts.verifyFile(name, salvageJob{inUse: true})); err != nil {
 			// A compaction takes files away meanwhile, and Badger cuts them to nothing before it removes them, which
 			// looks like damage. But first it takes them out of its manifest.
 			now, err2 := t.files()

@@ -24,7 +24,7 @@ func Open(o Options) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	o.salvager = &salvager{log: o.Logger}
+	o.salvager = &salvager{log: o.Logger, onlyCopy: o.OnlyCopy}
 	if err := o.salvager.restoreOriginals(dir); err != nil {
 		return nil, err
 	}

@@ -50,6 +50,8 @@ type Options struct {
 
 	// Salvage lets Open, Verify and compactions remove the damage that they meet. The caller handles the Losses.
 	Salvage bool
+	// OnlyCopy reports whether no other node has the records. It may be nil.
+	OnlyCopy func() bool
 
 	// These are set by Open, and shared with the table that replaces this one.
 	failure  *failure

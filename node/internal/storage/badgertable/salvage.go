@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"runtime/debug"
+	"slices"
 	"sync"
 
 	"github.com/dgraph-io/badger/v4/table"
@@ -18,7 +19,8 @@ import (
 // salvager makes damaged table files readable again. A start, a compaction, a check and the store all use it. It works
 // on the files alone, so it needs no open Badger and takes none of its locks.
 type salvager struct {
-	log *slog.Logger
+	log      *slog.Logger
+	onlyCopy func() bool // see Options
 
 	mu      sync.Mutex // held while a damaged file is examined and changed
 	losses  []Loss
@@ -30,8 +32,10 @@ type salvager struct {
 // Those may be sound. In a file that Badger has mapped they can only be overwritten, which no copy makes up for. A file
 // that is not in use is replaced instead, and its original is kept.
 type salvageJob struct {
-	inUse  bool
-	wanted func(f indexedFile, block int) bool
+	inUse bool
+	// compacting says that a compaction needs the file, so that wrong bytes cannot stay.
+	compacting bool
+	wanted     func(f indexedFile, block int) bool
 	// await gives up all whose error is lasting. Otherwise they must also lie within unneeded.
 	await    bool
 	unneeded []medium.Part
@@ -40,7 +44,13 @@ type salvageJob struct {
 // patient reports whether the job may overwrite unreadable sectors, and so has to wait until their error is lasting.
 func (j salvageJob) patient() bool { return j.await || len(j.unneeded) > 0 }
 
-// Unreadable is the error for blocks that the disk cannot read, and that were left as they are.
+// mayGiveUp reports whether the job may overwrite bytes that may be sound.
+func (j salvageJob) mayGiveUp(at medium.Part) bool {
+	return j.await || slices.ContainsFunc(j.unneeded, func(p medium.Part) bool { return p.Contains(at) })
+}
+
+// Unreadable is the error for blocks that the disk cannot read, or the only copy of which it returns wrongly. They were
+// left as they are.
 type Unreadable struct {
 	// Parts has the places of the blocks, and Losses what would be lost with each.
 	Parts  []medium.Part
@@ -129,14 +139,14 @@ func (t *Table) salvageRange(from, to []byte, reach int, job salvageJob) error {
 	return left.orNil()
 }
 
-// verifyFile checks all of a table file, and salvages it if the options allow that. inUse says that Badger has it open.
-func (o *Options) verifyFile(name string, inUse bool) error {
+// verifyFile checks all of a table file, and salvages it if the options allow that.
+func (o *Options) verifyFile(name string, job salvageJob) error {
 	err := withTable(name, (*table.Table).VerifyChecksum)
 	if !o.Salvage || !errors.Is(err, record.ErrCorrupt) {
 		return err
 	}
-	all := func(indexedFile, int) bool { return true }
-	if err := o.salvager.salvage(name, salvageJob{inUse: inUse, wanted: all}); err != nil {
+	job.wanted = func(indexedFile, int) bool { return true }
+	if err := o.salvager.salvage(name, job); err != nil {
 		return err
 	}
 	return withTable(name, (*table.Table).VerifyChecksum)
@@ -155,6 +165,9 @@ func (o *Options) prepareFile(name string) error {
 	}
 	ownRows := func(f indexedFile, i int) bool { return !f.rangeOf(blockRun{max(0, i-1), i}).onlyRecords() }
 	err := o.salvager.salvage(name, salvageJob{wanted: ownRows})
+	if err == nil && originalOf(name) != name { // the copy may lack further sectors, which only a start keeps for a retry
+		err = o.verifyFile(name, salvageJob{})
+	}
 	if err != nil || failure == nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package badgertable
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -160,7 +161,7 @@ func (s *salvager) salvageRun(job salvageJob, f indexedFile, suspect blockRun) e
 	}
 	at := f.part(run)
 	if len(r.Unreadable) > 0 {
-		if !job.await && !slices.ContainsFunc(job.unneeded, func(p medium.Part) bool { return p.Contains(at) }) {
+		if !job.mayGiveUp(at) {
 			return &Unreadable{Parts: []medium.Part{at}, Losses: []Loss{f.lossOf(run)}, cause: r.Err()}
 		}
 		if err := f.checkIndexIsReadable(); err != nil {
@@ -176,12 +177,27 @@ func (s *salvager) salvageRun(job salvageJob, f indexedFile, suspect blockRun) e
 		s.log.Warn(Misread, "file", f.name, "offset", at.From)
 		return r.Refresh()
 	}
+	if s.spares(job, f.rangeOf(run)) && !job.mayGiveUp(at) {
+		cause := fmt.Errorf("the disk returns wrong bytes for %s, from offset %d on", f.name, at.From)
+		return &Unreadable{Parts: []medium.Part{at}, Losses: []Loss{f.lossOf(run)}, cause: cause}
+	}
+	if !job.inUse && originalOf(f.name) == f.name && f.rangeOf(run).InSpace(spaceRecord) {
+		if err := replaceByCopy(f.name); err != nil {
+			return err
+		}
+	}
 	for _, d := range damaged {
 		if err := s.remove(f, d, bytesOf); err != nil {
 			return err
 		}
 	}
 	return r.Write()
+}
+
+// spares reports whether wrong blocks of a file in use stay, like unreadable ones. The drive may return the right bytes
+// later, and without a replica, nothing else could.
+func (s *salvager) spares(job salvageJob, blocks Loss) bool {
+	return s.onlyCopy != nil && job.inUse && !job.compacting && blocks.onlyRecords() && s.onlyCopy()
 }
 
 // replaceIfUnreadable is replaceUnreadable for a file of which a start needs a part that has a lasting error.
@@ -217,7 +233,7 @@ func (s *salvager) remove(f indexedFile, run blockRun, bytesOf func(blockRun) []
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
 	}
-	if err := keepBytes(f.name, at.From, old); err != nil {
+	if err := errors.Join(keepBytes(f.name, at.From, old), keepForRetry(at)); err != nil {
 		return err
 	}
 	l.note = fmt.Sprintf("%s-%d-%d%s", originalOf(f.name), at.From, len(old), lossSuffix)
