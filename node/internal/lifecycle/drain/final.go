@@ -151,6 +151,10 @@ func (s *stop) snapshot(ctx context.Context) State {
 	if err == nil && hibernation != 0 {
 		s.recordTail(ctx)
 	}
+	if s.brief && s.resumable { // the snapshot would only speed up a resume on empty nodes
+		s.reportCovered(ctx, nil)
+		return Lingering
+	}
 	if errors.Is(err, errBucketFails) {
 		s.skipFinish(err)
 	}
@@ -174,7 +178,7 @@ func (s *stop) snapshot(ctx context.Context) State {
 		s.giveUp(ctx, err)
 		return Stopped
 	}
-	if backup.IsTail(name) { // empty nodes, a client or a brief stop have not waited for the snapshot
+	if backup.IsTail(name) { // empty nodes or a client have not waited for the snapshot
 		s.reportCovered(ctx, nil)
 		return Lingering
 	}
@@ -305,7 +309,8 @@ func (s *stop) linger(ctx context.Context) State {
 	s.refresh(ctx)
 	for {
 		needed := s.risk.anyPeer(leaving, exiting, uploading)
-		settled := unneeded.lasts(!needed, s.o.Timing.Settle) || !needed && !s.risk.anyPeer(absent)
+		mayBeNeeded := s.risk.anyPeer(absent) && !(s.brief && s.resumable) // the tail has all that a silent peer needs
+		settled := unneeded.lasts(!needed, s.o.Timing.Settle) || !needed && !mayBeNeeded
 		if (settled || passed(s.deadline())) && s.delayOver() || !s.tick(ctx) {
 			break
 		}

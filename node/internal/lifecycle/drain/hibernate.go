@@ -197,10 +197,6 @@ func (s *stop) hibernate(
 				name = generation.SnapshotName(final, number, attempt)
 				// A further attempt follows damage, which the tail's base may share.
 				optional := s.resumable && attempt == 1 && isRecorded(g) && backup.IsTail(g.Snapshot)
-				if optional && s.brief {
-					recorded <- g.Snapshot
-					return nil
-				}
 				switch err := s.increment(ctx, name, turn, optional); {
 				case errors.Is(err, errClientWaits):
 					s.o.Logger.Info("final snapshot cancelled", "reason", err.Error())

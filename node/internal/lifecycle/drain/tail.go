@@ -90,8 +90,8 @@ func (s *stop) recordTail(ctx context.Context) {
 			"snapshot completes", "hibernation", s.hibernation, "error", unsafe)
 	case s.hibernated():
 		s.resumable = true
-		s.o.Logger.Info("the cluster is resumable: the bucket holds every acknowledged write; "+
-			"taking a snapshot to speed up the resume", "hibernation", s.hibernation, "after", s.elapsed())
+		s.o.Logger.Info("the cluster is resumable: the bucket holds every acknowledged write",
+			"hibernation", s.hibernation, "after", s.elapsed())
 	case err != nil && ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported):
 		s.o.Logger.Warn("cannot hibernate from the continuous backup; the cluster is resumable only once its final "+
 			"snapshot is complete", "error", err)
