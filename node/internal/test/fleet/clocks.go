@@ -3,12 +3,10 @@ package fleet
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/data/upgrade"
@@ -239,10 +237,9 @@ func (e *episode) checkRestore(m mark, allowed refusals) error {
 	if e.excuses(noRestore, e.BackupContinuous == 0 || m.value == "" || e.clusterVersion() < upgrade.V2) {
 		return nil
 	}
-	transport := &http.Transport{DialContext: e.outside(4).DialContext, DisableKeepAlives: true}
 	operator := backupctl.Controller{
 		Bucket: e.refereeBucket.bucket, Timeout: 30 * time.Second, Admin: at(e.all()[0].ip, adminPort),
-		Client: backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}}),
+		Client: adminClients(e.outside(4)),
 	}
 	o := backupctl.RestoreOptions{Time: &m.at, Key: markKey}
 	o.Mode = api.RestoreOverwrite

@@ -12,16 +12,33 @@ import (
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/test/fleet/history"
+	"kai/node/internal/test/fleet/simnet"
 )
 
 var errRestore = errors.New("the restore after a recovery failed")
 
+// adminToken lets the operator reach the admin ports from outside the machines.
+const adminToken = "token-of-the-operator"
+
+// withToken adds adminToken to each request.
+type withToken struct{ http.RoundTripper }
+
+func (t withToken) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Set("Authorization", "Bearer "+adminToken)
+	return t.RoundTripper.RoundTrip(r)
+}
+
+func adminClients(from *simnet.Host) backupctl.ClientFactory {
+	transport := withToken{&http.Transport{DialContext: from.DialContext, DisableKeepAlives: true}}
+	return backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}})
+}
+
 // operator returns the workflows behind the commands, on a host outside the group.
 func (f *fleet) operator() backupctl.Controller {
-	transport := &http.Transport{DialContext: f.outside(3).DialContext, DisableKeepAlives: true}
 	return backupctl.Controller{
 		Bucket: f.openBucket(f.ctx, new(bucketFaults)), Timeout: 30 * time.Second, ReadBackBytes: f.readBackBytes(),
-		Client: backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}}),
+		Client: adminClients(f.outside(3)),
 	}
 }
 

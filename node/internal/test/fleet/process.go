@@ -105,7 +105,10 @@ func (p *process) run(stop context.Context) error {
 		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, SelectiveRestorer: p.Restorer(), Registrar: p.Member,
 		SecurityReporter: unprotected{}, MetricsHandler: http.NotFoundHandler(),
 	}
-	adminPort := console.New(console.Options{Listener: p.host.Listen(adminPort), Source: source, Logger: parts.Logger})
+	adminPort := console.New(console.Options{
+		Listener: p.host.Listen(adminPort), Source: source, Logger: parts.Logger,
+		Access: &console.Access{AdminTokens: []string{adminToken}},
+	})
 	f.mu.Lock()
 	f.processes = append(f.processes, p)
 	f.mu.Unlock()

@@ -4,13 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"kai/backup"
-	"kai/node/console"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/test/fleet/history"
 )
@@ -65,10 +63,9 @@ func (l *ledger) write() error {
 }
 
 func (l *ledger) operator() backupctl.Controller {
-	transport := &http.Transport{DialContext: l.clientHost.DialContext, DisableKeepAlives: true}
 	return backupctl.Controller{
 		Bucket: l.openBucket(l.ctx, new(bucketFaults)), Timeout: 30 * time.Second, Admin: at(l.all()[0].ip, adminPort),
-		Client: backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}}),
+		Client: adminClients(l.clientHost),
 	}
 }
 
