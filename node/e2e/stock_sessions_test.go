@@ -37,7 +37,7 @@ func TestClientsKeepStockSessions(t *testing.T) {
 	django, php := &site{name: "Django", addr: front + ":8001"}, &site{name: "PHP", addr: front + ":8003"}
 	rig.StartServer(t, django.addr, "/usr/bin/python3", "clients/django_site.py",
 		rig.SavedRecipe(t, fmt.Sprintf(stockDjango, front+":11211")), django.addr)
-	rig.StartServer(t, php.addr, "env", "PHP_CLI_SERVER_WORKERS=4", "php", "-q", "-d", "session.save_handler=memcached",
+	rig.StartServer(t, php.addr, "php", "-q", "-d", "session.save_handler=memcached",
 		"-d", "session.save_path="+front+":11211", "-S", php.addr, "clients/php_site.php")
 
 	ctx, cancel := context.WithCancel(t.Context())
