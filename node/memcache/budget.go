@@ -13,7 +13,7 @@ const (
 	evictAfter = 10 * time.Second
 
 	lineOverloaded = "SERVER_ERROR unavailable (not applied): " + DetailOverloaded + "\r\n"
-	lineEvicted    = "CLIENT_ERROR request incomplete after 10 s while other clients needed its memory\r\n"
+	lineEvicted    = "CLIENT_ERROR request incomplete while other clients needed its memory\r\n"
 
 	lineUploadStalled = "CLIENT_ERROR request incomplete after 150 s without data; check the network\r\n"
 )
@@ -75,9 +75,9 @@ func (k *bufferClass) tryAcquire() bool {
 }
 
 // Buffers returns the bytes of grown read buffers under Options.BufferBytes, and how many connections wait for one or
-// for the memory of a long line.
+// for other memory.
 func (s *Server) Buffers() (bytes int64, waiting int) {
-	waiting = int(s.lines.waiting.Load())
+	waiting = int(s.lines.waiting.Load() + s.memory.waiting.Load())
 	for _, class := range s.large.classes {
 		bytes += int64(len(class.slots) * class.size)
 		waiting += int(class.waiting.Load())
@@ -93,6 +93,8 @@ type hold struct {
 	since atomic.Int64
 	// heard is when an incomplete large request last made progress, by monotonic; 0 without one.
 	heard atomic.Int64
+	// parked is when the connection began to wait for the rest of a request or handshake of any size, or 0.
+	parked atomic.Int64
 	// evicted and stalled say why another goroutine has interrupted the connection: others needed its memory, or a
 	// large request missed its deadline.
 	evicted, stalled atomic.Bool
@@ -121,7 +123,20 @@ func (h *hold) awaitRequest() {
 	}
 }
 
+func (h *hold) park() {
+	if h.parked.Load() == 0 {
+		h.parked.Store(monotonic())
+	}
+}
+
+func (h *hold) unpark() {
+	if h.parked.Load() != 0 {
+		h.parked.Store(0)
+	}
+}
+
 func (h *hold) resume() {
+	h.unpark()
 	if h.since.Load() != 0 {
 		h.since.Store(0)
 		h.heard.Store(0)
@@ -238,10 +253,15 @@ func (l *listening) evictStalled() {
 			since = -since
 		}
 		if since > 0 && now-since >= int64(s.large.evictAfter) {
-			c.hold.evicted.Store(true)
-			c.socket.interrupt()
+			c.evict()
 		}
 	})
+}
+
+// evict makes the connection end, because others need its memory. Any goroutine may call it.
+func (c *conn) evict() {
+	c.hold.evicted.Store(true)
+	c.socket.interrupt()
 }
 
 // endSilentUpload closes the connection if its client has sent nothing of an incomplete large request for goneAfter,

@@ -29,6 +29,8 @@ type conn struct {
 	long *longGet // nil unless a line longer than maxLine is being read or answered
 	hold hold
 
+	footprint footprint
+
 	session session.Session
 	caller  caller.Caller
 	waking  waking
@@ -75,7 +77,8 @@ const keptEach = 1 << 10
 
 // releaseValues frees the session's last results if they are large, so that an idle client does not pin them.
 func (c *conn) releaseValues() {
-	if c.held >= direct && c.session != nil { // there is none if every command was refused
+	large := c.held >= direct || c.held > 0 && c.server.memory.crowded()
+	if large && c.session != nil { // there is none if every command was refused
 		c.session.Release()
 	}
 	c.held = 0
@@ -95,7 +98,9 @@ func (c *conn) flush() bool {
 
 func (c *conn) write(b []byte) bool {
 	c.reportReply()
+	c.beforeWrite(len(b))
 	n, err := c.socket.send(b, nil)
+	c.afterWrite(n)
 	c.counts[bytesWritten] += uint64(n)
 	c.addCounts()
 	return err == nil || c.survives(err)
@@ -104,7 +109,9 @@ func (c *conn) write(b []byte) bool {
 // writeWith writes the reply buffer and v behind it, without copying v.
 func (c *conn) writeWith(v []byte) bool {
 	c.reportReply()
+	c.beforeWrite(len(c.out) + len(v))
 	n, err := c.socket.send(c.out, v)
+	c.afterWrite(n)
 	c.from -= len(c.out)
 	c.out = c.out[:0]
 	c.counts[bytesWritten] += uint64(n)

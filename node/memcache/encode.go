@@ -50,6 +50,9 @@ type entry struct {
 // encode appends the replies of one group to the reply buffer, and writes it out whenever it has grown
 // long. It reports false when the client is gone.
 func (c *conn) encode(entries []entry, ops []record.Op, results []record.Result) bool {
+	if c.server.memory.short(0) {
+		c.chargeResults(results)
+	}
 	values, size := 0, 0
 	for i := range entries {
 		e, op, res := &entries[i], &ops[i], &results[i]
@@ -147,7 +150,7 @@ func (c *conn) value(key []byte, res *record.Result, e *entry) bool {
 // appendValue appends a value, or writes it from the Store's memory if it is large. It reports false when the client
 // is gone.
 func (c *conn) appendValue(value []byte) bool {
-	if len(value) >= direct {
+	if len(value) >= direct || len(value) >= smallValue && c.server.memory.short(0) {
 		return c.writeWith(value)
 	}
 	c.out = append(c.out, value...)

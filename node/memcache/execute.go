@@ -53,7 +53,7 @@ func (c *conn) answer(n int) bool {
 	executed := false
 	for !c.life.late.Load() && c.parse() {
 		executed = true
-		if !c.execute() {
+		if !c.execute() || len(c.out) >= leanReplies && c.server.memory.short(0) && !c.flush() {
 			return false
 		}
 	}
@@ -74,6 +74,7 @@ func (c *conn) answer(n int) bool {
 // execute runs the parsed batch and encodes the replies. It reports false when the connection ends.
 func (c *conn) execute() bool {
 	c.hold.resume()
+	c.chargeBatch(c.storeBytes())
 	if len(c.results) < len(c.ops) {
 		c.results = make([]record.Result, cap(c.ops))
 	}

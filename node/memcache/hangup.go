@@ -128,7 +128,8 @@ func (c *conn) hangUp() {
 	state := c.life.state
 	// An expelled stranger of the binary protocol was aborted, because it cannot be sent an error.
 	aborted := state == stateAborted || state == stateExpelled && c.protocol == protocolBinary
-	if state == stateDelivered || aborted && c.awaitLastReply() {
+	unwanted := c.hold.evicted.Load() && c.socket.unsent() > 0 // only a reset frees those replies
+	if state == stateDelivered || unwanted || aborted && c.awaitLastReply() {
 		return
 	}
 	// A connection that is not ending has failed, or its client has closed it.

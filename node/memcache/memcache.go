@@ -99,6 +99,9 @@ type Options struct {
 	MaxConnections int
 	// BufferBytes bounds the read buffers that connections hold for large requests; 0 means no bound.
 	BufferBytes int64
+	// ConnectionBytes bounds the other memory of connections; 0 means no bound. Beyond it, requests wait, new
+	// connections are refused, and those whose clients have stalled are closed.
+	ConnectionBytes int64
 	// SpoolDir is a directory for the requests that are still arriving when no read buffer is free, so that slow
 	// clients delay nobody else. SpoolBytes returns how large their file may grow now, and must not block. Unless both
 	// are set, such requests wait for a buffer. The file also takes the pipelines that have waited in AwaitStart.
@@ -203,6 +206,7 @@ type Server struct {
 	waits    atomic.Uint32 // calls of Options.AwaitStart that have waited
 	order    startOrder
 	large    bufferBudget
+	memory   memory
 	spool    spool
 	guard    *guard // nil without Options.Security
 
@@ -223,7 +227,12 @@ func NewServer(o Options) *Server {
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
 	s.spool.init(&o)
 	s.large.init(&s.buffers, o.BufferBytes, s.spool.enabled())
-	s.lines = lineBudget{shared: make(chan struct{}, sharedChunks), overdraft: make(chan struct{}, 1)}
+	s.memory.init(o.ConnectionBytes)
+	chunks := int64(sharedChunks)
+	if o.ConnectionBytes > 0 {
+		chunks = min(chunks, o.ConnectionBytes/8/chunkBytes)
+	}
+	s.lines = lineBudget{shared: make(chan struct{}, chunks), overdraft: make(chan struct{}, 1)}
 	if security := &s.opt.Security; security.enabled() {
 		s.guard = &guard{tls: security.tlsConfig(), admitWithin: admitWithin}
 		s.guard.skippedLogins.Interval = time.Minute

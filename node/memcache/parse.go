@@ -71,7 +71,7 @@ func (c *conn) parse() bool {
 	if c.access != nil {
 		c.renewLogin()
 	}
-	for !c.life.ending() && len(c.entries) < maxBatch && c.gets < c.getLimit() {
+	for !c.life.ending() && c.batchMayGrow() && c.gets < c.getLimit() {
 		if c.get.active {
 			c.continueGet()
 		} else if !c.next() {

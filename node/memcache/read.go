@@ -34,6 +34,8 @@ func (c *conn) serve() {
 	case c.hold.evicted.Load():
 		if c.work != nil {
 			c.closeWith(causeClientStalled, lineEvicted)
+		} else {
+			c.countStall(err)
 		}
 	case c.hold.stalled.Load():
 		line := lineUploadStalled
@@ -75,6 +77,9 @@ func (c *conn) step() rawio.Then {
 		return rawio.End
 	}
 	c.noteInput(measureFrom)
+	if c.socket.tls != nil {
+		c.chargeRecords()
+	}
 	if !c.waking.storeStarted {
 		c.waking.readAt = monotonic()
 	}
@@ -116,10 +121,10 @@ func (c *conn) read() error {
 // server stopped while it waited for memory.
 func (c *conn) ready() bool {
 	if c.work == nil {
-		c.work = c.server.buffers.get()
 		if !c.waking.storeStarted {
 			c.waking.waits = c.server.waits.Load()
 		}
+		c.awaitMemory((*conn).takeWork)
 	}
 	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
 		if !c.fitBuffer() {
@@ -143,6 +148,9 @@ func (c *conn) rest() {
 		c.waking.queued = false
 		c.presence.waited = 0
 		c.putWork()
+	} else {
+		c.chargeBatch(0)
+		c.hold.park()
 	}
 	c.noteIdle()
 }
@@ -152,4 +160,6 @@ func (c *conn) putWork() {
 	c.server.spool.truncate(&c.upload, 0)
 	c.server.buffers.put(c.work)
 	c.work = nil
+	c.hold.unpark()
+	c.setBusy(0)
 }

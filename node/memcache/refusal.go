@@ -56,7 +56,7 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeNoreplyFailed:  {"noreply_failed", "turn noreply off in the client so that it sees errors and can retry"},
 	causeLineTooLong:    {"line_too_long", "send fewer keys in one get, and end every command with a newline"},
 
-	causeTooManyConnections: {"too_many_connections", "raise KAI_MAX_CONNECTIONS, or use smaller connection pools"},
+	causeTooManyConnections: {"too_many_connections", "raise KAI_MAX_CONNECTIONS or KAI_MEMORY_LIMIT, or use smaller pools"},
 	causeWrongProtocol:      {"wrong_protocol", "use a memcache client on this port, not HTTP"},
 	causeClientStalled:      {"client_stalled", "check the network, and that the client reads its replies"},
 	causeProxyHeader:        {"proxy_header", "check the load balancer's PROXY protocol and KAI_PROXY_PROTOCOL_FROM"},

@@ -104,7 +104,7 @@ func (c *conn) continueGet() {
 	if !g.first {
 		c.resumed = g.all
 	}
-	for limit := c.getLimit(); g.active && c.gets < limit && len(c.entries) < maxBatch; c.gets++ {
+	for limit := c.getLimit(); g.active && c.gets < limit && c.batchMayGrow(); c.gets++ {
 		key, more := word(g.keys)
 		next, _ := word(more)
 		g.keys, g.active = more, len(next) > 0

@@ -176,7 +176,7 @@ func (s *Server) expelOverdue() {
 // so that strangers cannot keep clients out. The caller holds Server.mu.
 func (s *Server) makeRoom() bool {
 	excess := len(s.conns) - s.opt.MaxConnections
-	if excess < 0 {
+	if excess < 0 && !s.memory.full() {
 		return true
 	}
 	if s.guard == nil || excess >= maxReplaced || s.guard.strangers.Len() == 0 {

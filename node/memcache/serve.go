@@ -142,6 +142,7 @@ func (l *listening) start(nc net.Conn) {
 		s.serial++
 		c.profile = profile{id: s.serial, opened: monotonic()}
 		s.conns[c.profile.id] = c
+		c.setOpen(openBytes)
 		if s.guard != nil {
 			c.watch(l.ctx)
 		}
@@ -173,6 +174,7 @@ func (s *Server) forget(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c.profile.id)
 	s.mu.Unlock()
+	c.releaseMemory()
 }
 
 // each calls f for every connection of l.

@@ -103,3 +103,30 @@ func (s *socket) disconnect() {
 		})
 	}
 }
+
+// unsent returns the bytes of replies that the kernel holds because the client has no room for them.
+func (s *socket) unsent() (n int) {
+	request := uint(unix.SIOCOUTQNSD)
+	if s.isUnix() {
+		request = unix.SIOCOUTQ
+	}
+	if raw := rawConnOf(s.nc); raw != nil {
+		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), request) }) // as in unread
+	}
+	return n
+}
+
+// limitUnsent makes writes wait once about unsentStep bytes are unsent, or restores the system's default.
+func (s *socket) limitUnsent(on bool) {
+	const defaultUnixBuffer = 104 << 10 // the kernel doubles it
+	level, option, bytes := unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, 0
+	if s.isUnix() {
+		level, option, bytes = unix.SOL_SOCKET, unix.SO_SNDBUF, defaultUnixBuffer
+	}
+	if on {
+		bytes = unsentStep
+	}
+	if raw := rawConnOf(s.nc); raw != nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), level, option, bytes) }) // as in unread
+	}
+}

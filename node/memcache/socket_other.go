@@ -17,3 +17,6 @@ func (s *socket) disconnect() {
 		_ = half.CloseRead() // it fails only if the connection has ended
 	}
 }
+
+func (*socket) unsent() int      { return 0 }
+func (*socket) limitUnsent(bool) {}

@@ -61,6 +61,7 @@ func (l *listening) sweep(ctx context.Context) {
 			now := monotonic()
 			l.server.totals[0].n[sheddingSeconds].Add(l.shedder.review(now))
 			l.evictStalled()
+			l.reviewMemory(now)
 			l.server.expelOverdue()
 			l.each(func(c *conn) {
 				c.endSilentUpload(now)

@@ -74,7 +74,12 @@ func (c *conn) negotiate() bool {
 	s.mu.Unlock()
 	layer := &tlsLayer{Conn: c.socket.nc, socket: &c.socket, handshakeLeft: maxHandshakeBytes}
 	layer.tls = tls.Server(layer, s.guard.tls)
-	if err := layer.tls.Handshake(); err != nil {
+	c.awaitMemory(func(c *conn) { c.setBusy(handshakeBytes) })
+	c.hold.park()
+	err := layer.tls.Handshake()
+	c.hold.unpark()
+	c.setBusy(0)
+	if err != nil {
 		if c.owner.ctx.Err() == nil {
 			c.totals.n[sslHandshakeErrors].Add(1)
 			c.refused(causeTLSHandshake, fmt.Sprintf("TLS handshake failed: %.200s", err), false)
@@ -86,6 +91,8 @@ func (c *conn) negotiate() bool {
 	}
 	layer.established, layer.handshakeLeft = true, maxHandshakeBytes
 	c.socket.tls, c.access.transport = layer, transportTLS
+	layer.records.largest = 0 // tlsBytes covers the handshake's
+	c.chargeRecords()
 	c.waking.queued = false // only the start of the handshake was
 	state := layer.tls.ConnectionState()
 	if len(state.PeerCertificates) > 0 {
@@ -116,6 +123,8 @@ type tlsLayer struct {
 	err       error // follows the bytes that were received
 
 	sealed *[]byte // collects the records of one send; nil outside it
+	// recordByRecord saves that buffer while memory is short.
+	recordByRecord bool
 }
 
 // wouldBlock is a temporary net.Error, after which crypto/tls keeps a partial record and can be called again.
@@ -190,12 +199,17 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 	if len(replies) <= maxRecord && len(value) == 0 {
 		return l.tls.Write(replies)
 	}
-	l.sealed = sealedPool.Get().(*[]byte)
-	l.socket.hold.awaitClient()
+	if !l.recordByRecord {
+		l.sealed = sealedPool.Get().(*[]byte)
+		l.socket.hold.awaitClient()
+	}
 	if n, err = l.tls.Write(replies); err == nil {
 		var more int
 		more, err = l.tls.Write(value)
 		n += more
+	}
+	if l.sealed == nil {
+		return n, err
 	}
 	if err == nil {
 		err = l.writeSealed()
@@ -244,6 +258,8 @@ type recordTracker struct {
 	header [recordHeader]byte
 	filled int // bytes of header
 	left   int // bytes of the record's body
+
+	largest int // of all bodies so far
 }
 
 func (r *recordTracker) advance(p []byte) {
@@ -253,6 +269,7 @@ func (r *recordTracker) advance(p []byte) {
 			n = copy(r.header[r.filled:], p)
 			if r.filled += n; r.filled == len(r.header) {
 				r.filled, r.left = 0, int(binary.BigEndian.Uint16(r.header[3:]))
+				r.largest = max(r.largest, r.left)
 			}
 		}
 		p = p[n:]

@@ -56,7 +56,7 @@ func (m *Member) wireRequests() {
 		Shared: func() bool { return !m.alone() },
 		Now:    m.clocks.Now, NowChecked: m.clocks.Checked, Logger: m.log,
 		Lister: lister{m.Keys, m.activity}, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
-		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
+		BufferBytes: m.o.Budget.Requests, ConnectionBytes: m.o.Budget.Connections, Starved: m.Admission.Starved,
 		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
 		Expiration: cfg.Expiration, MaxExpiry: cfg.MaxExpiry, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,

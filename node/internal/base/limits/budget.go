@@ -35,6 +35,9 @@ type Budget struct {
 	Table int64
 	// Requests is for client requests that are being read, and Replies for values that are being written to clients.
 	Requests, Replies int64
+	// Connections is for all else that client connections hold. Few nodes need much of it, so it is taken from the room
+	// that Heap leaves for garbage, and not from another share.
+	Connections int64
 	// Background is for repair, preloading and continuous backup together: see DivideBackground.
 	Background int64
 	// LinkQueue bounds what waits for one peer connection. It fills only while that peer does not read.
@@ -65,6 +68,7 @@ func newBudget(root string, asked, cache int64) Budget {
 	b.WriteBuffer = clamp(min(limit/8, limit/16*3-32<<20), 16<<20, buffer) / 8 * 11
 
 	b.Requests, b.Replies = limit/16, limit/32
+	b.Connections = limit/8 + 32<<20 // 4,096 TLS connections at MinMemory
 	b.Background = clamp(32<<20, limit/16, limit/8) // with less, a bulk load overflows the backup's journal
 	b.LinkQueue = clamp(limit/128, 4<<20, 16<<20)
 	// The table yields to an explicit cache. Below its needs, the heap would be collected continuously.
@@ -146,6 +150,7 @@ func (b Budget) Shares(emit func(name string, bytes int64)) {
 	emit("table", b.Table)
 	emit("requests", b.Requests)
 	emit("replies", b.Replies)
+	emit("connections", b.Connections)
 	emit("background", b.Background)
 	emit("link_queue", b.LinkQueue)
 }

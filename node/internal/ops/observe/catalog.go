@@ -74,7 +74,7 @@ var metrics = []metric{
 	{name: "memory_limit_bytes", kind: gauge, help: "KAI_MEMORY_LIMIT, or the limit derived in its place."},
 	{name: "memory_budget_bytes", kind: gauge, labels: []string{"part"},
 		help: "Parts of the memory budget: cache, write_buffer and heap; within the cache index; within the heap " +
-			"table, requests, replies, background and link_queue."},
+			"table, requests, replies, connections, background and link_queue."},
 
 	{name: "gets_total", stat: "gets", kind: counter, help: "Keys read through this node as a coordinator."},
 	{name: "nearest_gets_total", stat: "nearest_gets", kind: counter,

@@ -1,0 +1,162 @@
+package memcache
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"strings"
+	"testing"
+
+	"kai/node/internal/test/testwait"
+)
+
+// budgeted is a server with a small Options.ConnectionBytes, whose keys all have a value of 3,000 bytes.
+type budgeted struct {
+	*Server
+	connect func() net.Conn
+}
+
+func startBudgeted(t *testing.T, transport string, bytes int64) budgeted {
+	o := Options{Store: trivial{make([]byte, 3000)}, ConnectionBytes: bytes}
+	var config *tls.Config
+	if transport == "TLS" {
+		config = withTLS(t, &o)
+	}
+	s := NewServer(o)
+	s.memory.stalledAfter = lookEvery
+	network, addr := "tcp", ""
+	if transport == "Unix" {
+		ln := listenUnix(t)
+		network, addr = "unix", "k.sock"
+		done := make(chan error)
+		go func() { done <- s.Serve(t.Context(), ln) }()
+		t.Cleanup(func() { <-done })
+	} else {
+		addr = serveWith(t, s, nil)
+	}
+	return budgeted{s, func() net.Conn {
+		nc, err := net.Dial(network, addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = nc.Close() })
+		if config != nil {
+			return tls.Client(nc, config)
+		}
+		return nc
+	}}
+}
+
+// inKernel asks the kernel for the unsent replies of all connections.
+func (s budgeted) inKernel() (bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.conns {
+		bytes += int64(c.socket.unsent())
+	}
+	return bytes
+}
+
+func (s budgeted) serves(t *testing.T, nc net.Conn) {
+	t.Helper()
+	sendText(t, nc, "mn\r\n")
+	expect(t, nc, lineMetaNoop)
+}
+
+// Clients that would hold many times the budget stay within it, and cannot keep another client out.
+func TestStalledClientsStayWithinTheBudget(t *testing.T) {
+	const budget, clients = 4 << 20, 150
+	for _, transport := range []string{"plaintext", "TLS", "Unix"} {
+		for name, input := range map[string]string{
+			"unread replies": "get" + strings.Repeat(" k", 2000) + "\r\n", "half a request": "set k 0 0 9\r\nhalf",
+		} {
+			t.Run(transport+"/"+name, func(t *testing.T) {
+				s := startBudgeted(t, transport, budget)
+				var all []net.Conn
+				for range clients + 1 {
+					all = append(all, s.connect())
+					s.serves(t, all[len(all)-1])
+				}
+				for _, nc := range all[:clients] {
+					sendText(t, nc, input)
+				}
+				var heap, kernel int64
+				testwait.Until(t, "a client is evicted, and none waits", func() bool {
+					heap = max(heap, s.memory.open.Load()+s.memory.busy.Load())
+					kernel = max(kernel, s.inKernel())
+					return refusalsOf(s.Server, causeClientStalled) > 0 && s.memory.waiting.Load() == 0
+				})
+				// Requests that have begun may still fill their sockets.
+				if heap > budget*3/2 || kernel > 2*budget {
+					t.Errorf("the connections took %d bytes, and %d in the kernel", heap, kernel)
+				}
+				s.serves(t, all[clients])
+				for _, nc := range all {
+					if secured, ok := nc.(*tls.Conn); ok {
+						nc = secured.NetConn()
+					}
+					_ = nc.Close()
+				}
+				testwait.Until(t, "all memory is returned", func() bool {
+					return s.memory.open.Load()|s.memory.busy.Load()|s.memory.unsent.Load() == 0
+				})
+			})
+		}
+	}
+}
+
+func TestSlowClientIsLeftAloneWhileNobodyWaits(t *testing.T) {
+	const keys = 2000
+	s := startBudgeted(t, "plaintext", 64<<20)
+	slow, other := s.connect(), s.connect()
+	sendText(t, slow, "get"+strings.Repeat(" k", keys)+"\r\n")
+	testwait.Until(t, "replies are unsent", func() bool { return s.memory.unsent.Load() > 0 })
+	for until := monotonic() + int64(4*lookEvery); monotonic() < until; {
+		s.serves(t, other)
+	}
+	if _, err := io.CopyN(io.Discard, slow, int64(keys*(len("VALUE k 0 3000\r\n")+3002))); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, slow, lineEnd)
+	wantRefusals(t, s.Server, nil)
+}
+
+func TestBatchesShrinkOnlyWhileMemoryIsShort(t *testing.T) {
+	for busy, want := range map[int64]int{0: 100, 60 << 20: leanBatch} {
+		r := newRecorder(0)
+		s := NewServer(Options{Store: r, Order: OrderKey, ConnectionBytes: 64 << 20})
+		s.memory.busy.Store(busy)
+		if pipeline(s, strings.Repeat("delete k;", 99)+"delete k"); len(r.groups[0]) != want {
+			t.Errorf("with %d bytes in use, a batch has %d commands, want %d", busy, len(r.groups[0]), want)
+		}
+	}
+}
+
+func TestConnectionsBeyondTheBudgetAreRefused(t *testing.T) {
+	const fit = 20
+	s := startBudgeted(t, "plaintext", fit*openBytes)
+	for range fit {
+		s.serves(t, s.connect())
+	}
+	expect(t, s.connect(), tooMany)
+}
+
+// A TLS connection keeps the buffer of its largest record. One whose buffer does not fit gets its reply, and ends.
+func TestTLSBuffersCountAgainstTheBudget(t *testing.T) {
+	const budget = 1 << 20
+	s := startBudgeted(t, "TLS", budget)
+	for range 30 {
+		nc := s.connect()
+		for range 20 { // the client's records grow as it sends
+			sendText(t, nc, setOf("k", 15_000))
+			if _, err := io.ReadFull(nc, make([]byte, len(lineStored))); err != nil {
+				break
+			}
+		}
+		testwait.Until(t, "the open connections fit", func() bool { return s.Connections() <= budget/(60<<10) })
+	}
+	if s.Connections() == 0 || refusalsOf(s.Server, causeTooManyConnections) == 0 {
+		t.Errorf("%d connections are left, and %d were counted", s.Connections(),
+			refusalsOf(s.Server, causeTooManyConnections))
+	}
+}
