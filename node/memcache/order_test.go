@@ -255,7 +255,7 @@ func TestOrderedGroups(t *testing.T) {
 		{"delete a;delete b;delete c;delete d", OrderBatch, true, "[abcd]"},
 		{"delete a;delete b;delete c;delete d", OrderKey, true, "abcd"},
 		{"get a;ms b 1;1;get c d", OrderBatch, true, "abcd"},
-		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, true, "[b] acde"},
+		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, true, "[bd] ace"},
 		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, false, "abc de"},
 		{"ms a 1;1;get b;ms c 1;1;ms d 1;1;get a;ms e 1;1;ms b 1;1", OrderBatch, true, "[acde] ba b"},
 		{"gat 0 a b c d", OrderBatch, true, "abcd"},
@@ -302,7 +302,7 @@ func TestWritesOfABatchKeepTheirOrderAroundAFailure(t *testing.T) {
 	if got = strings.ReplaceAll(got, "\r\n", ";"); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got, want := strings.Join(r.groups, " "), "[ac] ab [e] dfe ee"; got != want {
+	if got, want := strings.Join(r.groups, " "), "[ac] ab [ef] de ee"; got != want {
 		t.Errorf("groups %q, want %q", got, want)
 	}
 }

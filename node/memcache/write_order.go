@@ -60,24 +60,18 @@ func (c *conn) applyWritesFirst(b *batch) {
 			part.add(ops, i)
 		}
 	}
-	// A few writes run one at a time, so the last can share its wait with the reads.
-	if n := len(part.ops); n < session.MinOrdered && n < len(ops) {
-		part.truncate(max(n-1, 0))
-	}
-	next := 0 // the writes before this place are decided
-	if len(part.ops) > 0 {
+	if len(part.ops) > 0 { // the group may have been shortened
 		c.group.ordered = true
 		b.took = part.execute(c.session)
 		c.group.ordered = false
 		done := 1 + session.FirstDeferred(part.results[1:])
-		next = int(part.places[done-1]) + 1
 		if done < len(part.ops) || session.Failed(part.results[done-1]) {
-			b.results = b.results[:next]
+			b.results = b.results[:part.places[done-1]+1]
 		}
 		part.deliver(b.results, done)
 	}
 	for i := range b.results {
-		if i >= next || !isWrite(&ops[i]) {
+		if !isWrite(&ops[i]) {
 			part.add(ops, i)
 		}
 	}
@@ -91,11 +85,6 @@ func (p *subset) add(group []record.Op, place int) {
 	p.ops, p.places = append(p.ops, group[place]), append(p.places, uint8(place))
 }
 
-func (p *subset) truncate(n int) {
-	clear(p.ops[n:]) // they must not keep a grown buffer alive
-	p.ops, p.places = p.ops[:n], p.places[:n]
-}
-
 func (p *subset) execute(s session.Session) time.Duration {
 	p.results = slices.Grow(p.results[:0], len(p.ops))[:len(p.ops)]
 	return s.Execute(p.ops, p.results)
@@ -107,5 +96,6 @@ func (p *subset) deliver(group []record.Result, n int) {
 		group[place] = p.results[i]
 	}
 	clear(p.results)
-	p.truncate(0)
+	clear(p.ops) // they must not keep a grown buffer alive
+	p.ops, p.places = p.ops[:0], p.places[:0]
 }

@@ -67,12 +67,12 @@ func (o *ordering) learn(tried, done int) {
 //
 //go:noinline
 func (s *Session) executeInOrder(ops []record.Op, results []record.Result) {
-	began := s.ended
+	began, shortest := s.ended, max(min(len(ops), session.MinOrdered), 2) // a short group saves a sync too
 	for len(ops) > 0 {
 		n := 0
 		if o := &s.ordering; o.singles > 0 {
 			o.singles--
-		} else if len(ops) >= session.MinOrdered && s.c.mayHold() {
+		} else if len(ops) >= shortest && s.c.mayHold() {
 			n = s.runBatch(ops[:min(len(ops), maxOrdered>>o.halvings)], results)
 		}
 		if n == 0 {

@@ -61,8 +61,8 @@ type Client struct {
 	Granted func() int
 }
 
-// MinOrdered is the shortest group for which InOrder pays. Fewer mutations are as fast one at a time, and then hold no
-// key that others may want.
+// MinOrdered is the shortest run for which InOrder pays if nobody waits for its replies. Fewer mutations are nearly as
+// fast one at a time, and then hold no key that others may want.
 const MinOrdered = 4
 
 // Refuse answers a group that was not executed with a cause. Like Fail it is not inlined, which keeps a Result out of
