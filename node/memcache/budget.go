@@ -234,7 +234,7 @@ func (c *conn) openSession() {
 	c.session = c.server.opt.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.group.ordered },
 		Noreply: func() bool { return c.group.noreply && !c.life.late.Load() },
-		Arrival: c.groupArrival,
+		Arrival: c.groupArrival, HiddenArrival: c.hiddenArrival,
 		Nearest: c.unlessQuorumReads(c.nearest()), Closed: c.closed,
 	})
 }

@@ -146,3 +146,37 @@ func TestOnlyATimeoutCancelsAWriteDuringAnUpgrade(t *testing.T) {
 		}
 	}
 }
+
+// Further input hides the age of a command. After a pause, the Store learns how old it can be.
+func TestAPauseBoundsTheAgeOfInput(t *testing.T) {
+	for name, c := range map[string]struct {
+		transport, input string
+		paused, hidden   bool
+	}{
+		"a later command":   {"plaintext", olderSet + "version\r\n", true, true},
+		"a quit":            {"plaintext", olderSet + "quit\r\n", true, true},
+		"the end of TLS":    {"TLS", olderSet, true, true},
+		"the last command":  {"plaintext", olderSet, true, false},
+		"a node that works": {"plaintext", olderSet + "quit\r\n", false, false},
+	} {
+		var earliest time.Duration
+		s := newStepped(t, c.transport, func(o *Options) {
+			m := o.Store.(*model)
+			o.Open = func(client session.Client) session.Session {
+				return adapt(hooked{m, func([]record.Op, []record.Result) { earliest = client.HiddenArrival() }})(client)
+			}
+		})
+		s.establish(t)
+		began := clock.Now()
+		time.Sleep(minPause)
+		if c.paused {
+			s.owner.pauses.sweep(int64(began))
+		}
+		sendText(t, s.client, c.input)
+		testwait.Until(t, "the input has arrived", func() bool { return s.socket.unread() > 0 })
+		s.resume()
+		if s.close(); c.hidden && earliest != began || !c.hidden && earliest != 0 {
+			t.Errorf("%s: the set may be from %v; the pause began at %v", name, earliest, began)
+		}
+	}
+}

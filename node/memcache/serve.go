@@ -71,6 +71,7 @@ type listening struct {
 	began    time.Time
 	caughtUp bool // see noteQueued
 	lag      lag
+	pauses   pauses
 	shedder  shedder
 	left     struct{ connections, commands, bytes atomic.Int64 } // see countLeft
 }

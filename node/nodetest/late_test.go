@@ -39,15 +39,21 @@ type lateInput struct {
 	node                     int
 	commands                 string // such as "set old, delete"
 	closed, noreply, ordered bool
+	hidden                   bool // later input hides the time of its arrival
 }
 
 // connect opens a session for in, whose input arrives now.
 func (s *stage) connect(in lateInput) session.Session {
 	arrived := clock.Now()
-	return s.node(in.node).Admission.Open(session.Client{
+	client := session.Client{
 		Arrival: func() (time.Duration, bool) { return arrived, in.noreply },
 		Closed:  func() bool { return in.closed }, InOrder: func() bool { return in.ordered },
-	})
+	}
+	if in.hidden {
+		client.Arrival = func() (time.Duration, bool) { return clock.Now(), in.noreply }
+		client.HiddenArrival = func() time.Duration { return arrived }
+	}
+	return s.node(in.node).Admission.Open(client)
 }
 
 // receive notes the arrival of in, and returns the function that executes it and describes its results.
@@ -191,10 +197,29 @@ func missWithoutTheCoordinator(s *stage, node, _ int) error {
 	time.Sleep(500 * time.Millisecond)
 	s.without(0, func() {
 		s.node(2).Pace.Node(nodeID(0)).Far.Store(true) // a takeover from it would write a version
+		s.patient(2)
 		s.receive(lateInput{node: 2, commands: "delete"})()
 	})
 	time.Sleep(time.Second)
-	return s.outcome(fill(), "unavailable = ")
+	if status := fill(); status != "unknown" { // the coordinator may have proposed it under its old promise
+		return s.outcome(status, "unavailable = ")
+	}
+	return s.outcome("unknown", "unknown = ")
+}
+
+// missBesideAStoredSet has a delete miss while the only replica that has stored a set is away.
+func missBesideAStoredSet(s *stage, _, _ int) error {
+	s.receive(lateInput{node: 0, commands: "delete"})()
+	var deleted string
+	s.without(0, func() {
+		s.receive(lateInput{node: 0, commands: "set old", closed: true})()
+		s.node(2).Pace.Node(nodeID(0)).Far.Store(true) // a takeover from it would write a version
+		s.patient(2)
+		deleted = s.receive(lateInput{node: 2, commands: "delete"})()
+	})
+	time.Sleep(2 * time.Second)
+	s.without(1, func() { s.current() }) // this read meets the set
+	return s.outcome(deleted, "not_found = ")
 }
 
 // newerOriginIsGone leaves no reading that could prove the order.
@@ -309,6 +334,7 @@ func sendsNoMarks(s *stage, node, _ int) (err error) {
 func lateScripts() map[string]scriptedTale {
 	open := func(commands string) lateInput { return lateInput{commands: commands} }
 	closed := func(commands string) lateInput { return lateInput{commands: commands, closed: true} }
+	hidden := func(closed bool) lateInput { return lateInput{commands: "set old", closed: closed, hidden: true} }
 	tale := func(play script, mutant string) scriptedTale { return scriptedTale{play, mutant, wrongOutcome} }
 	run := lateInput{commands: "set a, set b, set c, set d", ordered: true}
 	quiet := lateInput{commands: "set old", noreply: true}
@@ -327,13 +353,23 @@ func lateScripts() map[string]scriptedTale {
 		"a delete that misses": tale(fillAndInvalidate(false, "not_found unavailable = "), "late.Missed"),
 		"a late delete misses": tale(withWrongClocks(nil, bothLateOnAnAbsentKey), ""),
 		"an older miss last":   tale(withWrongClocks(nil, olderMissComesLast), "late.LastMark"),
-		"a miss elsewhere":     tale(withWrongClocks(nil, missWithoutTheCoordinator), "late.Abandoned"),
+		"a miss elsewhere":     tale(withWrongClocks(nil, missWithoutTheCoordinator), "late.Tombstone"),
+		"a miss beside a set":  tale(withWrongClocks(nil, missBesideAStoredSet), "late.Tombstone"),
+		"an abandoned replace": tale(inSocket(closed("replace old"), "set new", "unavailable = new"), "late.Conditional"),
+		"an abandoned add":     tale(inSocket(closed("add old"), "delete", "unavailable = "), "late.Conditional"),
+		"a hidden arrival":     tale(inSocket(hidden(true), "set new", "unavailable = new"), "late.Guessed"),
 		"without a proof":      tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
 		"many await the proof": tale(withWrongClocks(nil, manyAwaitTheProof), "late.SharedWait"),
 		"an older token":       tale(withWrongClocks(nil, usesItsToken), "late.Token"),
 		"cas, client closed":   tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
 
 		"not to a cas while open": tale(inSocket(open("set old"), "cas new", "stored = old"), "late.Open"),
+		"no replace while open":   tale(inSocket(open("replace old"), "set new", "stored = old"), ""),
+		"no replace that misses":  tale(inSocket(closed("replace old"), "delete", "not_stored = "), ""),
+		"no add that finds":       tale(inSocket(closed("add old"), "set new", "not_stored = new"), ""),
+		"no replace without news": tale(inSocket(closed("replace old"), "get", "stored = old"), ""),
+		"not hidden while open":   tale(inSocket(hidden(false), "set new", "stored = old"), ""),
+		"not hidden without news": tale(inSocket(hidden(true), "get", "stored = old"), ""),
 		"not to a read":           tale(inSocket(closed("set a, set b"), "get", "stored stored = b"), ""),
 		"not to a modification":   tale(inSocket(closed("set old"), "incr, append 0, touch", "stored = old"), ""),
 		"not to an older write":   tale(withWrongClocks(nil, bothLate), "late.WallClock"),

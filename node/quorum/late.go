@@ -23,10 +23,12 @@ const (
 type lateness struct {
 	arrival func() (at time.Duration, exempt bool) // see session.Client; may be nil
 	closed  func() bool                            // likewise, but not nil if arrival is set
+	hidden  func() time.Duration                   // likewise; may be nil
 
 	arrived   time.Duration // of the current group, by clock.Now
 	exempt    bool
-	abandoned bool // see arrival.Mark
+	abandoned bool // the group is long overdue, and its client has closed
+	guessed   bool // arrived is only the earliest time possible, so a write must not be answered as having come first
 	// since is the time in the group's marks. The connection's commands that ended after it are in earlier, unless
 	// that is full.
 	since   time.Duration
@@ -44,6 +46,12 @@ type earlierOp struct {
 // begin precedes a group. The one before it has ended at the time ended.
 func (l *lateness) begin(ended, now time.Duration) {
 	l.arrived, l.exempt = l.arrival()
+	l.guessed = false
+	if l.hidden != nil && !l.exempt {
+		if earliest := l.hidden(); earliest != 0 && l.closed() {
+			l.arrived, l.guessed = min(earliest, l.arrived), true
+		}
+	}
 	l.abandoned = !l.exempt && now-l.arrived >= overdue && l.closed()
 	l.since = max(l.since, l.arrived)
 	if l.since >= ended {
@@ -60,25 +68,30 @@ func (s *Session) markFor(op *record.Op, hash uint64) arrival.Mark {
 		return arrival.Mark{}
 	}
 	mark := s.c.opts.Clocks.Mark(s.late.since)
-	if !s.late.exempt && blind(op) {
-		mark.Policy = s.late.policy(op.Kind, hash)
-		mark.Abandoned = s.late.abandoned
+	if !s.late.exempt && s.late.covers(op) {
+		mark.Policy = s.late.policy(op, hash)
 	}
 	return mark
 }
 
-// policy returns the strictest policy that the connection's earlier commands demand of a set or delete.
-func (l *lateness) policy(kind record.OpKind, hash uint64) arrival.Policy {
+// covers reports whether op gives way to a newer write. An add or replace does so only if its client has left, and is
+// then refused, because its reply would depend on the value that it has missed.
+func (l *lateness) covers(op *record.Op) bool {
+	return blind(op) || l.abandoned && (op.Kind == record.Add || op.Kind == record.Replace) && op.Mode&^record.Describe == 0
+}
+
+// policy returns the strictest policy that the connection's earlier commands demand of a write that it covers.
+func (l *lateness) policy(op *record.Op, hash uint64) arrival.Policy {
 	policy := arrival.Yield
 	if l.trusts {
 		policy = arrival.Trust
 	}
-	if len(l.earlier) >= maxEarlier {
+	if len(l.earlier) >= maxEarlier || l.guessed || !blind(op) {
 		policy = arrival.Report
 	}
 	for _, e := range l.earlier {
 		demand := e.set
-		if kind == record.Delete {
+		if op.Kind == record.Delete {
 			demand = e.delete
 		}
 		switch {
@@ -107,8 +120,12 @@ func (s *Session) settleLate(ops []record.Op, results []record.Result) {
 	}
 	waited := l.waited
 	for i := range ops {
-		if results[i].Status == record.NotStored && blind(&ops[i]) {
+		switch {
+		case results[i].Status != record.NotStored:
+		case blind(&ops[i]):
 			s.decideOvertaken(ops[i:i+1], results[i:i+1], l.waited > waited)
+		case l.covers(&ops[i]) && s.timesArrivals():
+			s.explainNotStored(&ops[i], &results[i])
 		}
 	}
 	prompt := s.ended-l.arrived < concurrent
@@ -145,6 +162,28 @@ func (l *lateness) note(op *record.Op, res *record.Result, yielded bool) {
 		e.hash = ring.Hash(op.Key)
 		l.earlier = append(l.earlier, e)
 	}
+}
+
+// explainNotStored follows an abandoned add or replace that was not stored, which looks the same whether its condition
+// has failed or it was handed back. The reply stands if a read shows that it is true.
+func (s *Session) explainNotStored(op *record.Op, res *record.Result) {
+	read, found := []record.Op{{Kind: record.Get, Key: op.Key}}, make([]record.Result, 1)
+	wasProposed := field.LateOf(res)&field.Proposed != 0
+	nearest := s.nearest
+	s.nearest = nil // only a quorum can show that
+	s.segment(read)
+	s.run(read, found)
+	s.nearest = nearest
+	// A value that is too large to be read here exists too.
+	exists := found[0].Status == record.Found || found[0].Cause == record.NoMemory
+	if op.Kind == record.Add && exists || op.Kind == record.Replace && found[0].Status == record.NotFound {
+		*res = record.Result{Status: record.NotStored}
+		return
+	}
+	if *res = record.Overtaken.Result(); wasProposed {
+		res.Status = record.Unknown
+	}
+	s.c.counters.Yielded.Add(1)
 }
 
 // decideOvertaken decides one write that a newer one has overtaken, and that cannot count as having come first. If its

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract/field"
 	"kai/node/message"
@@ -201,8 +202,8 @@ func witnesses(g *Group, batch []*mutation) (all mask) {
 }
 
 // prepare asks for promises and fills l.state with the newest accepted state of a read quorum.
-// agreed means that a write quorum reported that state. If it fails because of l.limit, it sets l.oversize. Only
-// the first try waits for the local disk beforehand.
+// agreed means that enough members reported that state (see settled). If it fails because of l.limit, it sets
+// l.oversize. Only the first try waits for the local disk beforehand.
 func (c *Coordinator) prepare(
 	l *lane, g *Group, batch []*mutation, first bool,
 ) (b record.Ballot, agreed bool, why failure) {
@@ -226,8 +227,13 @@ func (c *Coordinator) prepare(
 	if needed := witnesses(g, batch); needed != 0 {
 		enough = func(g *Group, m mask) bool { return g.reads(m) && m&needed == needed }
 	}
-	r := c.round(l.p, g, &req, enough, c.roundTimeout(g, batch), sampled(batch))
+	r := c.newRound(l.p, g, &req, enough, c.roundTimeout(g, batch), sampled(batch))
 	defer r.release()
+	if r.run(&req) && req.Arrival.Effect == arrival.Missed { // the other answers save a delete that misses its write
+		now := clock.Now()
+		r.awaitPrompt(now, min(max(now-r.began, minHedge), maxMissWait))
+	}
+	r.close()
 	l.noteOutcome(r, b)
 	for _, m := range batch {
 		r.note(m)
@@ -247,7 +253,7 @@ func (c *Coordinator) prepare(
 	if l.readState(r) != nil {
 		return b, false, failedCorrupt
 	}
-	return b, g.writes(r.atMax), 0
+	return b, c.settled(l, g, batch, r.atMax), 0
 }
 
 // fold is what a batch makes of a state.

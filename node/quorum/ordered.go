@@ -261,7 +261,7 @@ func (b *batch) hold(life time.Duration) int {
 		if i >= held || contested != 0 || k.round.outdated != 0 || int(size) > b.limit || k.readState(k.round) != nil {
 			n = min(n, k.first)
 		}
-		k.agreed = k.g.writes(k.round.atMax)
+		k.agreed = b.s.c.settled(k.lane, k.g, k.batch, k.round.atMax)
 		k.endRound()
 	}
 	b.s.ordering.largest = largest

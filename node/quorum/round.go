@@ -94,12 +94,17 @@ func bothQuorums(g *Group, m mask) bool { return g.reads(m) && g.writes(m) }
 // cannot become enough, or at the timeout; if enough is nil, when all have answered. The caller calls release when it has read the results.
 func (c *Coordinator) round(p ring.Partition, g *Group, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration, context flight.Context) *round {
 	r := c.newRound(p, g, req, enough, timeout, context)
+	r.run(req)
+	r.close()
+	return r
+}
+
+// run sends req, waits until the round is decided or has timed out, and reports whether it is won.
+func (r *round) run(req *message.Request) bool {
 	r.send(req, nil)
 	// The fraction keeps rounds that began together from ending at one instant: a simulation could not
 	// repeat whose turn is first.
-	r.await(r.began + timeout + time.Duration(req.Hash%1000))
-	r.close()
-	return r
+	return r.await(r.began + req.Timeout + time.Duration(req.Hash%1000))
 }
 
 // newRound returns a round that has asked nobody yet, and completes req for it.

@@ -75,6 +75,7 @@ func (c *Coordinator) Open(client session.Client) session.Session {
 	s.caller, s.meter, s.inOrder, s.noreply = client.Caller, client.Meter, client.InOrder, client.Noreply
 	s.nearest, s.granted = client.Nearest, client.Granted
 	s.late.arrival, s.late.closed = client.Arrival, client.Closed
+	s.late.hidden = client.HiddenArrival
 	return s
 }
 

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"kai/node/clock"
@@ -18,6 +19,8 @@ const (
 	// The rule would otherwise cost a hot key extra rounds all the time.
 	concurrent = 20 * time.Millisecond
 	overdue    = 250 * time.Millisecond
+	// maxMissWait bounds how long a delete waits for the members beyond its quorum; see settled.
+	maxMissWait = 5 * time.Millisecond
 	// versionLag is how far a version's time can be behind this node's: twice what a clock may be off.
 	versionLag = 20 * time.Second
 )
@@ -132,18 +135,11 @@ func effectOf(op *record.Op, live bool) arrival.Effect {
 }
 
 // recallReplaced looks up the mark of a state that came from the local replica. It reports false if the round should
-// prepare instead, because a late write needs a mark that this replica may lack. That has two causes:
-//
-//   - The replica got a recent state by repair.
-//   - A delete has missed without it. That wrote nothing, so a proposal that only this replica accepts would be the
-//     newest state, and the retry would complete it. Only an abandoned set gives way to such a delete.
+// prepare instead, because a late write needs a mark that this replica may lack after getting the state by repair.
 func (c *Coordinator) recallReplaced(l *lane, batch []*mutation) bool {
 	l.replaced = c.opts.Arrivals.Get(l.hash, l.state.Version)
 	lacksMark := !l.replaced.Known() && l.state.Version != 0 && c.opts.Clocks != nil
 	for _, m := range batch {
-		if m.arrival.Abandoned && !l.state.Live(c.now()) {
-			return false
-		}
 		if !lacksMark || m.arrival.Policy == arrival.Apply {
 			continue
 		}
@@ -178,6 +174,14 @@ func (c *Coordinator) askForMark(batch []*mutation) arrival.Mark {
 // marksAMiss reports whether m is a delete that leaves its mark even if the key has no value.
 func (m *mutation) marksAMiss() bool {
 	return m.op.Kind == record.Delete && blind(&m.op) && m.arrival.Known()
+}
+
+// settled reports whether a batch that changes nothing may be answered without a write, given the members that have
+// promised with l.state. A delete that misses needs all of them: any other may hold a set that was never chosen, which
+// a later round would complete. Otherwise it writes the absence at its own ballot, which makes that set void.
+func (c *Coordinator) settled(l *lane, g *Group, batch []*mutation, agreeing mask) bool {
+	mayHoldASet := agreeing != g.all() && slices.ContainsFunc(batch, (*mutation).marksAMiss) && !l.state.Live(c.now())
+	return g.writes(agreeing) && !mayHoldASet
 }
 
 func (m *mutation) markWith(effect arrival.Effect) arrival.Mark {

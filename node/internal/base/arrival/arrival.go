@@ -14,10 +14,8 @@ type Mark struct {
 	// At is the time by the monotonic clock of the process that received the write, and Clock identifies that clock.
 	At    time.Duration
 	Clock uint32
-	// Policy and Abandoned belong to a write that is still to be applied. Abandoned says that it is long overdue, and
-	// that its client has closed the connection.
-	Policy    Policy
-	Abandoned bool
+	// Policy belongs to a write that is still to be applied.
+	Policy Policy
 	// Effect belongs to a write that has replaced or deleted its key's value.
 	Effect Effect
 }
@@ -55,24 +53,21 @@ const (
 	Deleted
 	// Swapped needed the key to have a particular value.
 	Swapped
-	// Missed is a delete of a key without a value. It writes nothing, so replicas note it at its prepare.
+	// Missed is a delete of a key without a value. It may write nothing, so replicas note it at its prepare.
 	Missed
 )
 
 // Len is the length of an encoded Mark.
 const Len = 14
 
-const abandonedBit = 0x80
+// policyMask leaves out a bit that release 0.7.0 may set.
+const policyMask = 0x7f
 
-// Append appends the encoding of m: time (8), clock (4), policy with abandonedBit (1), effect (1).
+// Append appends the encoding of m: time (8), clock (4), policy (1), effect (1).
 func (m Mark) Append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(m.At))
 	dst = binary.LittleEndian.AppendUint32(dst, m.Clock)
-	policy := byte(m.Policy)
-	if m.Abandoned {
-		policy |= abandonedBit
-	}
-	return append(dst, policy, byte(m.Effect))
+	return append(dst, byte(m.Policy), byte(m.Effect))
 }
 
 // Parse is the inverse of Append. It returns the zero Mark if b is too short.
@@ -82,6 +77,6 @@ func Parse(b []byte) Mark {
 	}
 	return Mark{
 		At: time.Duration(binary.LittleEndian.Uint64(b)), Clock: binary.LittleEndian.Uint32(b[8:]),
-		Policy: Policy(b[12] &^ abandonedBit), Abandoned: b[12]&abandonedBit != 0, Effect: Effect(b[13]),
+		Policy: Policy(b[12] & policyMask), Effect: Effect(b[13]),
 	}
 }

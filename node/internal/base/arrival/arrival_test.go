@@ -96,7 +96,7 @@ func TestUnknownClockOrdersNothing(t *testing.T) {
 }
 
 func TestEncoding(t *testing.T) {
-	m := Mark{At: -5, Clock: 7, Policy: Report, Abandoned: true, Effect: Swapped}
+	m := Mark{At: -5, Clock: 7, Policy: Report, Effect: Swapped}
 	if enc := m.Append(nil); len(enc) != Len || Parse(enc) != m || Parse(enc[1:]).Known() {
 		t.Errorf("%x is parsed as %v", enc, Parse(enc))
 	}

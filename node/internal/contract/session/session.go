@@ -41,6 +41,9 @@ type Client struct {
 	// Arrival returns a time by which the group had reached this machine, by clock.Now. Unless the group is exempt, its
 	// sets and deletes yield to writes that arrived later. Only Execute may call it. If it is nil, none does.
 	Arrival func() (at time.Duration, exempt bool)
+	// HiddenArrival returns the earliest time at which the group can have arrived, if that may be long before Arrival,
+	// and otherwise 0. If the client has closed, writes give way to all that arrived since then. It may be nil.
+	HiddenArrival func() time.Duration
 	// Closed reports that the client has closed at least its sending half. It is needed if Arrival is set.
 	Closed func() bool
 	// InOrder reports that the group is mutations that must take effect in the order of ops. The session may then
