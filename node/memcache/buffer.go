@@ -30,13 +30,18 @@ type work struct {
 	upload spooled // the beginning of the request at in[r], if it is in the spool; conn.need excludes it
 	// begunAt is when the first unanswered request began to arrive, if this node was late to read that; or 0.
 	begunAt int64
-	out     []byte
-	entries []entry
+	// earliest is 0, or the time from which the input may have waited through a pause; see pause.go.
+	earliest int64
+	// reserved is the part of the connection's charge that the Store may hold for the batch; see footprint.go.
+	reserved int
+	out      []byte
+	entries  []entry
 	// ops and results grow with the batches that are seen, to maxBatch.
 	ops     []record.Op
 	results []record.Result
 	carried []record.Result // of the next operations, or nil; see carry
 	subset  subset
+	get     getState
 	// resumed has the keys of the retrieval that began in an earlier batch, or is nil.
 	resumed []byte
 	words   [maxWords][]byte
@@ -60,7 +65,7 @@ func (p *bufferPool) get() *work {
 
 func (p *bufferPool) put(w *work) {
 	p.release(w.in)
-	w.in, w.r, w.w = nil, 0, 0
+	w.in, w.r, w.w, w.get, w.earliest = nil, 0, 0, getState{}, 0
 	clear(w.words[:]) // they may point into a grown buffer
 	if cap(w.out) > 2*flushAt {
 		w.out = nil

@@ -25,7 +25,6 @@ type conn struct {
 
 	*work // nil while idle
 	parser
-	get  getState
 	long *longGet // nil unless a line longer than maxLine is being read or answered
 	hold hold
 

@@ -50,13 +50,13 @@ type memory struct {
 
 // footprint is a connection's part of memory.
 type footprint struct {
-	open    int64
-	batch   int // the part of busy that the Store may hold for the current batch
-	written int // since unsent was measured
+	open    int32
+	written int32 // since unsent was measured
 
 	// The sweep uses these too. unsentSince is when unsent was last 0, by monotonic.
-	busy, unsent, unsentSince atomic.Int64
-	throttled                 atomic.Bool
+	busy, unsent atomic.Int32
+	unsentSince  atomic.Int64
+	throttled    atomic.Bool
 }
 
 func (m *memory) init(total int64) {
@@ -121,11 +121,11 @@ func (c *conn) awaitMemory(take func(*conn)) {
 // setBusy replaces what the connection is charged for its requests.
 func (c *conn) setBusy(bytes int) {
 	m, f := &c.server.memory, &c.footprint
-	more := int64(bytes) - f.busy.Load()
+	more := int64(bytes) - int64(f.busy.Load())
 	if m.total == 0 || more == 0 {
 		return
 	}
-	f.busy.Store(int64(bytes))
+	f.busy.Store(int32(bytes))
 	if m.busy.Add(more); more < 0 {
 		m.wake()
 	}
@@ -133,8 +133,8 @@ func (c *conn) setBusy(bytes int) {
 
 // setOpen replaces what the connection is charged while it is idle.
 func (c *conn) setOpen(bytes int) {
-	c.server.memory.open.Add(int64(bytes) - c.footprint.open)
-	c.footprint.open = int64(bytes)
+	c.server.memory.open.Add(int64(bytes) - int64(c.footprint.open))
+	c.footprint.open = int32(bytes)
 }
 
 // workBytes returns the size of c.work, and of the other buffers of a request that have no budget of their own.
@@ -166,11 +166,11 @@ func (c *conn) storeBytes() int {
 // batchMayGrow reports whether the batch that is being parsed may take another command.
 func (c *conn) batchMayGrow() bool {
 	n := len(c.entries)
-	return n < maxBatch && (n == 0 || n%leanBatch != 0 || !c.server.memory.short(c.storeBytes()-c.footprint.batch))
+	return n < maxBatch && (n == 0 || n%leanBatch != 0 || !c.server.memory.short(c.storeBytes()-c.reserved))
 }
 
 func (c *conn) chargeBatch(bytes int) {
-	c.footprint.batch = bytes
+	c.reserved = bytes
 	c.setBusy(c.workBytes() + bytes)
 }
 
@@ -188,7 +188,7 @@ func (c *conn) chargeResults(results []record.Result) {
 // connection lives, so a connection whose buffer does not fit is ended at its next pause, as by a stop.
 func (c *conn) chargeRecords() {
 	m, bytes := &c.server.memory, openBytes+tlsBytes+3*max(c.socket.tls.records.largest-smallValue/2, 0)
-	if m.total == 0 || int64(bytes) <= c.footprint.open {
+	if m.total == 0 || bytes <= int(c.footprint.open) {
 		return
 	}
 	if c.setOpen(bytes); bytes > openBytes+tlsBytes && m.open.Load() > m.total/8*7 && !c.life.noreplyOnly() {
@@ -209,7 +209,7 @@ func (c *conn) beforeWrite(bytes int) {
 	if bytes < leanReplies || c.work == nil {
 		return
 	}
-	held := c.workBytes() + f.batch
+	held := c.workBytes() + c.reserved
 	if layer := c.socket.tls; layer != nil {
 		if held += 2 * maxRecord; !m.short(0) {
 			held += sealedBytes
@@ -222,7 +222,7 @@ func (c *conn) beforeWrite(bytes int) {
 // afterWrite counts the replies that the kernel still holds, which a memory cgroup charges to the process.
 func (c *conn) afterWrite(bytes int) {
 	if f := &c.footprint; c.server.memory.total > 0 {
-		if f.written += bytes; f.written >= unsentStep {
+		if f.written += int32(bytes); f.written >= unsentStep {
 			f.written = 0
 			c.setUnsent(c.socket.unsent())
 		}
@@ -232,7 +232,7 @@ func (c *conn) afterWrite(bytes int) {
 // setUnsent may be called by the sweep too.
 func (c *conn) setUnsent(bytes int) {
 	f := &c.footprint
-	before := f.unsent.Swap(int64(bytes))
+	before := int64(f.unsent.Swap(int32(bytes)))
 	if before == 0 && bytes > 0 {
 		f.unsentSince.Store(monotonic())
 	}
@@ -295,7 +295,7 @@ func (l *listening) reviewMemory(now int64) {
 	slices.SortFunc(stalled, func(a, b candidate) int { return cmp.Compare(a.since, b.since) })
 	for left := m.total / 8; left > 0 && len(stalled) > 0; stalled = stalled[1:] {
 		c := stalled[0]
-		left -= c.footprint.busy.Load() + c.footprint.unsent.Load()
+		left -= int64(c.footprint.busy.Load()) + int64(c.footprint.unsent.Load())
 		c.evict()
 	}
 	m.wake()

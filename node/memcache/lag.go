@@ -42,8 +42,6 @@ type arrival struct {
 	// at is a time by which all input that has been read had arrived. late says that it was not read promptly.
 	at   int64
 	late bool
-	// earliest is 0, or the time from which that input may have waited through a pause; see pause.go.
-	earliest int64
 	// later is false until the connection's first input, which may also have waited in the listen queue.
 	later bool
 }
@@ -76,7 +74,8 @@ func (c *conn) noteInput(measureFrom int64) {
 	case c.begunAt == 0 && c.arrival.late:
 		c.begunAt = c.arrival.at
 	}
-	c.arrival = arrival{later: true, at: at, earliest: earliest, late: now-at >= int64(promptWithin) || earliest != 0}
+	c.earliest = earliest
+	c.arrival = arrival{later: true, at: at, late: now-at >= int64(promptWithin) || earliest != 0}
 }
 
 // groupArrival implements session.Client.Arrival.

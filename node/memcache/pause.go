@@ -45,7 +45,7 @@ func (p *pauses) recent(now int64) (from int64) {
 func (c *conn) earliestInput(now int64) int64 {
 	a := &c.arrival
 	if a.idleSince == 0 { // it follows other input
-		return a.earliest
+		return c.earliest
 	}
 	earliest := c.owner.pauses.recent(now)
 	if earliest == 0 {
@@ -65,8 +65,8 @@ func (c *conn) earliestInput(now int64) int64 {
 
 // hiddenArrival implements session.Client.HiddenArrival. The time of the last command of plain TCP is exact.
 func (c *conn) hiddenArrival() time.Duration {
-	if c.arrival.earliest == 0 || len(c.entries) == 1 && c.r == c.w && c.socket.tls == nil && !c.socket.isUnix() {
+	if c.earliest == 0 || len(c.entries) == 1 && c.r == c.w && c.socket.tls == nil && !c.socket.isUnix() {
 		return 0
 	}
-	return time.Duration(c.arrival.earliest)
+	return time.Duration(c.earliest)
 }
