@@ -73,7 +73,7 @@ func keyOf(path string) string {
 
 // TestCorpus is the main job on real input: load a corpus through one node, lose another half way,
 // read everything back through the third. Then all nodes get SIGTERM and lose their disks, and a new cluster
-// starts from the final snapshot, which is the only one.
+// resumes from the snapshot of its hibernation, which is the only one.
 func TestCorpus(t *testing.T) {
 	bucket := "file://" + t.TempDir()
 	c := start(t, 3, "KAI_BACKUP_URL="+bucket, "KAI_BACKUP_INTERVAL=0")

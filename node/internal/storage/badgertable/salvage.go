@@ -165,7 +165,8 @@ func (o *Options) prepareFile(name string) error {
 	}
 	ownRows := func(f indexedFile, i int) bool { return !f.rangeOf(blockRun{max(0, i-1), i}).onlyRecords() }
 	err := o.salvager.salvage(name, salvageJob{wanted: ownRows})
-	if err == nil && originalOf(name) != name { // the copy may lack further sectors, which only a start keeps for a retry
+	// A copy may lack further sectors, which only a start can keep for a retry.
+	if err == nil && originalOf(name) != name {
 		err = o.verifyFile(name, salvageJob{})
 	}
 	if err != nil || failure == nil {
