@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 
@@ -23,6 +24,8 @@ type arrived struct {
 	progressAt atomic.Int64
 	// awaitedSince is when a stop began to wait for the connection, or 0.
 	awaitedSince atomic.Int64
+
+	noreply atomic.Bool // features.noreply, as of the last read
 
 	inBacklog bool // the stop waits for the socket's backlog, and for nothing behind it
 	endless   bool // the client keeps sending, so it will notice the end of its connection
@@ -48,12 +51,31 @@ func (s *Server) MarkInput() (pending func() bool) {
 	return func() bool { return slices.ContainsFunc(marked, (*conn).worthAwaiting) }
 }
 
+// OnlyNoreply refuses all further writes that ask for a reply, so that a stop can finish noreply loads without
+// acknowledging writes that it may have no time to save. The input of other connections is then no longer pending.
+func (s *Server) OnlyNoreply() { s.onlyNoreply.Store(true) }
+
+// screenStopping is screenGone for OnlyNoreply.
+//
+//go:noinline
+func (c *conn) screenStopping(b *batch) bool {
+	if c.cutToDemand(b) != demandReply {
+		return true
+	}
+	c.group.ordered = false
+	session.Fail(b.results, "the node is shutting down; use another node")
+	return false
+}
+
 func (a *arrived) awaited() bool { return a.awaitedSince.Load() != 0 }
 
 func (c *conn) worthAwaiting() bool {
 	a, now := &c.arrived, monotonic()
 	blocked := c.hold.since.Load() // it may be negated
 	if !a.awaited() || blocked != 0 && now-max(blocked, -blocked) > int64(lastFor) {
+		return false
+	}
+	if c.server.onlyNoreply.Load() && !a.noreply.Load() {
 		return false
 	}
 	progress := a.progressAt.Load()
@@ -96,6 +118,9 @@ func (c *conn) noteBusy(now int64) {
 	a := &c.arrived
 	if a.progressAt.Load() == 0 {
 		a.progressAt.Store(now)
+	}
+	if c.uses.noreply && !a.noreply.Load() {
+		a.noreply.Store(true)
 	}
 	if !a.awaited() || a.cutOff {
 		return

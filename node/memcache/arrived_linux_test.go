@@ -265,3 +265,14 @@ func TestStopWaitsForALoadBetweenTwoReads(t *testing.T) {
 		t.Error("a connection with a grown buffer counts as stalled")
 	}
 }
+
+func TestOnlyNoreplyRefusesTheWritesThatItWouldAcknowledge(t *testing.T) {
+	eachOrder(t, func(t *testing.T, order Order) {
+		s := NewServer(Options{Store: newModel(), Order: order})
+		s.OnlyNoreply()
+		got := pipeline(s, "set a 0 0 1 noreply;1;set a 0 0 1;2;get a;delete a")
+		if want := lineShuttingDown + "VALUE a 0 1\r\n1\r\n" + lineEnd + lineShuttingDown; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}

@@ -194,7 +194,7 @@ func (c *conn) screenGroup(b *batch) bool {
 		session.Fail(b.results, detailBehind)
 		return false
 	}
-	if c.presence != (presence{}) && !c.screenGone(b) {
+	if c.presence != (presence{}) && !c.screenGone(b) || c.server.onlyNoreply.Load() && !c.screenStopping(b) {
 		return false
 	}
 	// A large request has a time of its own. For a small one, that is not worth a group.

@@ -199,6 +199,7 @@ type Server struct {
 	closedOnError rate.Sometimes // limits the log lines of closeInsteadOf
 	shortened     rate.Sometimes // limits those of countShortened
 	marked        atomic.Bool    // a stop has called MarkInput
+	onlyNoreply   atomic.Bool    // and OnlyNoreply
 
 	refusals [numCauses]refusals
 	lines    lineBudget

@@ -20,8 +20,8 @@ func (m *Member) newDrainer() *drain.Drainer {
 		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
 		Loading: m.joining, MayHoldWrites: m.mayHoldWrites,
-		MarkInput: func() func() bool { return m.Clients.MarkInput() },
-		WasReady:  m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.clocks.Cluster, Logger: m.log,
+		MarkInput: func() func() bool { return m.Clients.MarkInput() }, OnlyNoreply: func() { m.Clients.OnlyNoreply() },
+		WasReady: m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.clocks.Cluster, Logger: m.log,
 	}))
 }
 

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// inputOnShortNotice is how long client input may delay a hibernation, or the last upload of the log. Both are meant
-// for platforms that kill a node about ten seconds after the signal, whatever the drain timeout.
+// inputOnShortNotice is how long a node acknowledges writes while input delays a hibernation, or the last upload of the
+// log. Some platforms kill a node about ten seconds after the signal, whatever the drain timeout. With continuous
+// backup, noreply loads may take longer, because the regular uploads meanwhile save what has been acknowledged.
 const inputOnShortNotice = 2 * time.Second
 
 // InputWithoutDrain takes the place of a drain timeout of 0 in the wait for input, which that setting does not skip.
@@ -25,6 +26,9 @@ func (s *stop) awaitInput(ctx context.Context) {
 		s.refresh(ctx) // such a stop may not have surveyed its peers yet
 	}
 	for began := time.Now(); (s.pending() || s.neededForInput()) && s.mayAwaitInput() && s.tick(ctx); {
+		if s.finishesLog() && passed(s.began.Add(inputOnShortNotice)) {
+			s.o.OnlyNoreply()
+		}
 		if time.Since(began) >= s.o.Timing.Settle {
 			s.progress.Do(func() {
 				s.o.Logger.Info("waiting for client input to be carried out", "on_this_node", s.pending(),
@@ -60,12 +64,15 @@ func (s *stop) mayAwaitInput() bool {
 	return s.risk.writable > 0 && !s.Hibernating() && !rescueDue && !s.snapshotDue() && !passed(s.inputCutoff())
 }
 
+// finishesLog reports whether the stop must upload the end of the log, because it ends a quorum.
+func (s *stop) finishesLog() bool {
+	return len(s.risk.critical) > 0 && s.c.Backup != nil && s.c.Backup.FinishLog != nil
+}
+
 // inputCutoff is when the wait for input ends.
 func (s *stop) inputCutoff() time.Time {
 	quarter := s.halfway(s.halfway(s.timeout()))
 	switch {
-	case s.o.Timeout == 0 && len(s.risk.critical) > 0 && s.c.Backup != nil && s.c.Backup.FinishLog != nil:
-		return s.clamp(s.began.Add(inputOnShortNotice))
 	case s.o.Timeout == 0: // no snapshot follows
 		return s.clamp(s.began.Add(InputWithoutDrain))
 	case len(s.risk.critical) == 0 || s.c.Backup == nil:
@@ -75,7 +82,7 @@ func (s *stop) inputCutoff() time.Time {
 			return earliest(end, s.halfway(s.timeout()))
 		}
 		return end
-	case s.o.Hibernate || s.c.Backup.FinishLog != nil:
+	case s.o.Hibernate && !s.finishesLog():
 		return earliest(quarter, s.began.Add(inputOnShortNotice))
 	}
 	return quarter

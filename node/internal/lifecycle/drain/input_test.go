@@ -25,7 +25,8 @@ func TestStopWaitsForClientInput(t *testing.T) {
 		"until the deadline":    {size: 3, stop: "a", tune: noBucket, input: endless, after: drainTimeout - 6*second},
 		"a snapshot may follow": {size: 3, stop: "a", input: endless, after: drainTimeout / 2},
 		"a snapshot follows":    {size: 1, stop: "a", input: endless, after: drainTimeout / 4, snapshot: true},
-		"the log follows":       {size: 1, stop: "a", tune: withLog, input: endless, after: 2 * second, snapshot: true},
+		"the log follows": {size: 1, stop: "a", input: endless, after: drainTimeout / 4, snapshot: true,
+			tune: withLog},
 		"a hibernation follows": {size: 1, stop: "a", input: endless, after: 2 * second, snapshot: true,
 			tune: func(o *Options, _ *Cluster) { o.Hibernate = true }},
 		"peers keep the quorum": {size: 3, stop: "bca", input: 6 * second, after: 6 * second, snapshot: true},
@@ -42,7 +43,13 @@ func TestStopWaitsForClientInput(t *testing.T) {
 				for _, id := range nodeIDs(tt.down) {
 					w.node(id).down.Store(true)
 				}
+				began := time.Now()
 				w.stop(tt.stop)
+				// Writes are refused only while input delays the last upload of the log.
+				since := w.node("a").onlyNoreply.Load()
+				if (since != nil) != (name == "the log follows") || since != nil && since.Sub(began).Round(second) != 2*second {
+					t.Errorf("the stop began at %v, and refused writes from %v", began, since)
+				}
 				n := w.node(nodeIDs(tt.stop)[0])
 				if n.took < tt.after || n.took > tt.after+3*second || (n.result.Snapshot != "") != tt.snapshot {
 					t.Errorf("stopped after %v with %+v, want %v\n%s", n.took, n.result, tt.after, &n.log)

@@ -36,7 +36,9 @@ type Options struct {
 	MayHoldWrites func() bool
 	// MarkInput marks the client input that has arrived. pending reports whether it is still being carried out.
 	MarkInput func() (pending func() bool)
-	Timing    Timing
+	// OnlyNoreply makes the node refuse every write that asks for a reply. Only noreply input is pending from then on.
+	OnlyNoreply func()
+	Timing      Timing
 	// Wall names final snapshots.
 	Wall   func() time.Time
 	Logger *slog.Logger

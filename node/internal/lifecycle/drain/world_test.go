@@ -30,7 +30,8 @@ type world struct {
 
 type fakeNode struct {
 	*Drainer
-	inputUntil time.Time // when its clients' input is carried out
+	inputUntil  time.Time                 // when its clients' input is carried out
+	onlyNoreply atomic.Pointer[time.Time] // since when
 
 	down, failed, released, frozen atomic.Bool
 	signal                         chan struct{}
@@ -66,8 +67,9 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 		o := Options{
 			Self: id, View: w.view, SetDraining: func(bool) {}, Timeout: drainTimeout, RequestTimeout: time.Second,
 			SetStopping: func(string) {}, Notice: noNotice, Loading: never, Wall: time.Now,
-			MarkInput: func() func() bool { return func() bool { return time.Now().Before(n.inputUntil) } },
-			WasReady:  func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
+			MarkInput:   func() func() bool { return func() bool { return time.Now().Before(n.inputUntil) } },
+			OnlyNoreply: func() { n.onlyNoreply.CompareAndSwap(nil, new(time.Now())) },
+			WasReady:    func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
 		}
 		c := Cluster{
 			Damaged: never, Gate: openGate{}, Meta: openGate{},
