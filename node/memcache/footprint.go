@@ -70,6 +70,9 @@ func (m *memory) busyLimit() int64 { return max(m.total-m.open.Load(), m.total/4
 // full reports that no further connection fits.
 func (m *memory) full() bool { return m.total > 0 && m.open.Load()+openBytes > m.total }
 
+// nearlyFull reports that the remaining room is kept for new connections.
+func (m *memory) nearlyFull() bool { return m.total > 0 && m.open.Load() > m.total/8*7 }
+
 // crowded reports that so many connections are open that they must keep no values while they are idle.
 func (m *memory) crowded() bool { return m.total > 0 && m.open.Load() > m.total/16 }
 
@@ -191,7 +194,7 @@ func (c *conn) chargeRecords() {
 	if m.total == 0 || bytes <= int(c.footprint.open) {
 		return
 	}
-	if c.setOpen(bytes); bytes > openBytes+tlsBytes && m.open.Load() > m.total/8*7 && !c.life.noreplyOnly() {
+	if c.setOpen(bytes); bytes > openBytes+tlsBytes && m.nearlyFull() && !c.life.noreplyOnly() {
 		c.refused(causeTooManyConnections, "a TLS connection is closed to free its buffer", false)
 		c.socket.interruptRead()
 	}

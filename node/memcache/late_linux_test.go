@@ -163,7 +163,8 @@ func TestAPauseBoundsTheAgeOfInput(t *testing.T) {
 		s := newStepped(t, c.transport, func(o *Options) {
 			m := o.Store.(*model)
 			o.Open = func(client session.Client) session.Session {
-				return adapt(hooked{m, func([]record.Op, []record.Result) { earliest = client.HiddenArrival() }})(client)
+				see := func([]record.Op, []record.Result) { earliest = client.HiddenArrival() }
+				return adapt(hooked{m, see})(client)
 			}
 		})
 		s.establish(t)

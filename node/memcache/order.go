@@ -49,8 +49,8 @@ func (o *Order) UnmarshalText(text []byte) error {
 }
 
 // groupLen returns how many leading operations may be passed to the Store together: at least one. entries[0] belongs
-// to ops[0]. A command without an operation, such as version, ends the group in every mode. writesFirst reports that the
-// group has several writes whose order must be kept.
+// to ops[0]. A command without an operation, such as version, ends the group in every mode. writesFirst reports that
+// the group has several writes whose order must be kept.
 func (s *Server) groupLen(entries []entry, ops []record.Op) (n int, writesFirst bool) {
 	switch s.opt.Order {
 	case OrderKey:

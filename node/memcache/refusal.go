@@ -56,7 +56,7 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeNoreplyFailed:  {"noreply_failed", "turn noreply off in the client so that it sees errors and can retry"},
 	causeLineTooLong:    {"line_too_long", "send fewer keys in one get, and end every command with a newline"},
 
-	causeTooManyConnections: {"too_many_connections", "raise KAI_MAX_CONNECTIONS or KAI_MEMORY_LIMIT, or use smaller pools"},
+	causeTooManyConnections: {"too_many_connections", "raise KAI_MAX_CONNECTIONS, or use smaller connection pools"},
 	causeWrongProtocol:      {"wrong_protocol", "use a memcache client on this port, not HTTP"},
 	causeClientStalled:      {"client_stalled", "check the network, and that the client reads its replies"},
 	causeProxyHeader:        {"proxy_header", "check the load balancer's PROXY protocol and KAI_PROXY_PROTOCOL_FROM"},
@@ -118,6 +118,8 @@ func (c *conn) refusedTo(u *users.User, k cause, line string, noreply bool) {
 		fix := causes[k].fix
 		if k == causeUnauthenticated && u == nil && c.cannotLogIn() {
 			fix = fixSocketLogin
+		} else if k == causeTooManyConnections && c.server.memory.nearlyFull() {
+			fix = "raise KAI_MEMORY_LIMIT, or use smaller connection pools"
 		}
 		log.Warn("client request refused", "cause", causes[k].name, "fix", fix,
 			"refusal", strings.TrimSpace(line), "noreply", noreply, "client", c.clientAddr().String(),

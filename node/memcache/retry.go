@@ -26,7 +26,8 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 			}
 		}
 		if len(at) == 0 || !c.worthRetrying(&entries[at[0]], results[at[0]].Cause, took) || c.life.late.Load() {
-			if c.group.retriesSpent = len(at) > 0; len(at) > 0 && entries[at[0]].form == formStatus && !c.life.late.Load() {
+			c.group.retriesSpent = len(at) > 0
+			if len(at) > 0 && entries[at[0]].form == formStatus && !c.life.late.Load() {
 				c.cutOffAfterLoss() // only the text protocol hides the error
 			}
 			return took

@@ -51,8 +51,8 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 	return ok
 }
 
-// refuseUnframed consumes size bytes of a storage command whose length is missing or wrong, and ends the connection with
-// an error, also under noreply. The end of the value is unknown, so any further input could be a part of it.
+// refuseUnframed consumes size bytes of a storage command whose length is missing or wrong, and ends the connection
+// with an error, also under noreply. The end of the value is unknown, so any further input could be a part of it.
 func (c *conn) refuseUnframed(size int, line string) (consumed bool) {
 	c.r += size
 	c.say(line, false)

@@ -334,7 +334,9 @@ func sendsNoMarks(s *stage, node, _ int) (err error) {
 func lateScripts() map[string]scriptedTale {
 	open := func(commands string) lateInput { return lateInput{commands: commands} }
 	closed := func(commands string) lateInput { return lateInput{commands: commands, closed: true} }
-	hidden := func(closed bool) lateInput { return lateInput{commands: "set old", closed: closed, hidden: true} }
+	hidden := func(closed bool) lateInput {
+		return lateInput{commands: "set old", closed: closed, hidden: true}
+	}
 	tale := func(play script, mutant string) scriptedTale { return scriptedTale{play, mutant, wrongOutcome} }
 	run := lateInput{commands: "set a, set b, set c, set d", ordered: true}
 	quiet := lateInput{commands: "set old", noreply: true}

@@ -77,7 +77,8 @@ func (s *Session) markFor(op *record.Op, hash uint64) arrival.Mark {
 // covers reports whether op gives way to a newer write. An add or replace does so only if its client has left, and is
 // then refused, because its reply would depend on the value that it has missed.
 func (l *lateness) covers(op *record.Op) bool {
-	return blind(op) || l.abandoned && (op.Kind == record.Add || op.Kind == record.Replace) && op.Mode&^record.Describe == 0
+	conditional := (op.Kind == record.Add || op.Kind == record.Replace) && op.Mode&^record.Describe == 0
+	return blind(op) || l.abandoned && conditional
 }
 
 // policy returns the strictest policy that the connection's earlier commands demand of a write that it covers.

@@ -101,11 +101,12 @@ func TestFindingRefusedClients(t *testing.T) {
 	c.kai("kai delete --prefix old- --yes")
 	c.data["old-0"], c.data["old-1"], c.data["old-2"] = "", "", ""
 
-	// The newer set ends long before the 500 synced writes. The late one cannot come before the get that has seen it.
+	// The newer set ends long before the 500 writes, which the gets keep from sharing a sync. The late one cannot come
+	// before the get that has seen it.
 	impatient, newer := c.Client(0), c.Client(0)
 	c.asked.Pause()
 	_, err = io.WriteString(impatient.Conn,
-		strings.Repeat("set other 0 0 0\r\n\r\n", 500)+"get cart\r\nset cart 0 0 4\r\nlate\r\n")
+		strings.Repeat("set o 0 0 0\r\n\r\nget o\r\n", 500)+"get cart\r\nset cart 0 0 4\r\nlate\r\n")
 	c.Check(err)
 	c.Check(impatient.Conn.(*net.TCPConn).CloseWrite())
 	time.Sleep(3 * time.Second) // the length of the pause

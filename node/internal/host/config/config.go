@@ -122,7 +122,7 @@ type Config struct {
 
 	CLITLSKeyFile string `env:"KAI_CLI_TLS_KEY_FILE" agree:"no" topic:"client-security" means:"Private key of KAI_CLI_TLS_CERT_FILE" want:"the path of a PEM file"`
 
-	PipelineOrder memcache.Order `env:"KAI_PIPELINE_ORDER" envDefault:"batch" agree:"value" topic:"clients" means:"Order of pipelined commands: connection order except within a batch (batch), without exception (strict), or per key only (key)" want:"batch, strict or key"`
+	PipelineOrder memcache.Order `env:"KAI_PIPELINE_ORDER" envDefault:"batch" agree:"value" topic:"clients" means:"Order of pipelined commands: connection order except for the reads of a batch (batch), without exception (strict), or per key only (key)" want:"batch, strict or key"`
 
 	Reads Reads `env:"KAI_READS" envDefault:"quorum" agree:"value" topic:"clients" means:"Whether retrievals are linearizable (quorum), or come from the nearest replica and may be out of date (nearest); a rule in KAI_AUTH_FILE overrides it for one user" want:"quorum or nearest"`
 

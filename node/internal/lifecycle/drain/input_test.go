@@ -47,7 +47,8 @@ func TestStopWaitsForClientInput(t *testing.T) {
 				w.stop(tt.stop)
 				// Writes are refused only while input delays the last upload of the log.
 				since := w.node("a").onlyNoreply.Load()
-				if (since != nil) != (name == "the log follows") || since != nil && since.Sub(began).Round(second) != 2*second {
+				refuses := since != nil
+				if refuses != (name == "the log follows") || refuses && since.Sub(began).Round(second) != 2*second {
 					t.Errorf("the stop began at %v, and refused writes from %v", began, since)
 				}
 				n := w.node(nodeIDs(tt.stop)[0])
