@@ -357,7 +357,7 @@ func lateScripts() map[string]scriptedTale {
 		"an older miss last":   tale(withWrongClocks(nil, olderMissComesLast), "late.LastMark"),
 		"a miss elsewhere":     tale(withWrongClocks(nil, missWithoutTheCoordinator), "late.Tombstone"),
 		"a miss beside a set":  tale(withWrongClocks(nil, missBesideAStoredSet), "late.Tombstone"),
-		"an abandoned replace": tale(inSocket(closed("replace old"), "set new", "unavailable = new"), "late.Conditional"),
+		"an abandoned replace": tale(inSocket(closed("replace a"), "set b", "unavailable = b"), "late.Conditional"),
 		"an abandoned add":     tale(inSocket(closed("add old"), "delete", "unavailable = "), "late.Conditional"),
 		"a hidden arrival":     tale(inSocket(hidden(true), "set new", "unavailable = new"), "late.Guessed"),
 		"without a proof":      tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
