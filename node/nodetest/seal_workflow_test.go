@@ -69,6 +69,8 @@ type adminPort struct {
 
 func (p adminPort) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
+	r = r.Clone(r.Context())
+	r.RemoteAddr = "127.0.0.1:1" // without a token, a node serves only its own machine
 	console.Handler(p).ServeHTTP(w, r)
 	return w.Result(), nil
 }
