@@ -165,7 +165,7 @@ func (tr *diskTrial) rewriteLost(announced func(key string) bool) int {
 		}
 		changes = append(changes, judge.Change{Verb: "set", Key: key, Size: 30})
 	}
-	tr.must(tr.keys.Write(tr.victim, 200, changes))
+	tr.must(tr.keys.Rewrite(tr.victim, 200, changes))
 	tr.note("%d records are lost", len(changes))
 	return len(changes)
 }

@@ -60,6 +60,26 @@ func (l *Ledger) Write(n *rig.Node, depth int, changes []Change) error {
 		return err
 	}
 	defer cl.Close()
+	return l.write(cl, depth, changes)
+}
+
+// Rewrite is Write for keys whose reads have just failed. A node replaces their values only for a connection that has
+// read them since.
+func (l *Ledger) Rewrite(n *rig.Node, depth int, changes []Change) error {
+	cl, err := rig.Dial(n.Client())
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for _, change := range changes {
+		if r, _ := cl.Do(rig.Command{Verb: "get", Key: change.Key}); r.Fate != rig.Definite {
+			return fmt.Errorf("get %s: %s", change.Key, r.Why)
+		}
+	}
+	return l.write(cl, depth, changes)
+}
+
+func (l *Ledger) write(cl *rig.Client, depth int, changes []Change) (err error) {
 	for batch := range slices.Chunk(changes, depth) {
 		commands, values := make([]rig.Command, len(batch)), make([]Value, len(batch))
 		for i, change := range batch {
