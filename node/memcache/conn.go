@@ -168,7 +168,7 @@ func (c *conn) op(op record.Op, e entry) {
 		c.say(lineNotUpgraded, false)
 		return
 	}
-	if op.Kind == record.Set && !e.noreply && c.guarded() && c.server.opt.ReadGuard.Protects(c.profile.id, op.Key) {
+	if op.Kind == record.Set && !e.noreply && c.mayOnlyCreate(op.Key) {
 		op.Kind, e.onlyCreates = record.Add, true
 	}
 	c.uses.noreply = c.uses.noreply || e.noreply

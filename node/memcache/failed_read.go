@@ -4,24 +4,36 @@ import "kai/node/record"
 
 // ReadGuard knows the keys whose reads have just failed, on any node. Many libraries report a failed read as a miss,
 // and their applications then store a new value over the real one. A set of such a key therefore runs as an add, and is
-// refused if that finds a value. Clients are the IDs of connections.
+// refused if that finds a value. Clients are the IDs of connections, and user is "" without a login.
 type ReadGuard interface {
 	// Failed protects a key. Announce must follow before the client can learn of the failure.
-	Failed(key []byte)
+	Failed(user string, key []byte)
 	// Announce waits briefly for the other nodes to hear of the failures. It reports whether this node is cut off from
 	// nodes that may accept writes without having heard.
 	Announce() (cutOff bool)
 	// Active reports whether any key may be protected. Only then must Succeeded follow each successful read.
 	Active() bool
-	Succeeded(client int, key []byte)
+	Succeeded(client int, user string, key []byte)
 	// Protects reports whether the client may only create the key. It may wait briefly.
-	Protects(client int, key []byte) bool
+	Protects(client int, user string, key []byte) bool
 }
 
 // guarded reports whether the ReadGuard applies to the connection. Kai's own commands never take an error for a miss,
 // and a user who cannot write must not be able to hold up the writes of others.
 func (c *conn) guarded() bool {
 	return c.server.opt.ReadGuard != nil && !c.uses.quorumReads && (c.restricted == nil || !c.restricted.ReadOnly)
+}
+
+// mayOnlyCreate reports whether a set of key may rest on a failed read.
+func (c *conn) mayOnlyCreate(key []byte) bool {
+	return c.guarded() && c.server.opt.ReadGuard.Protects(c.profile.id, c.userName(), key)
+}
+
+func (c *conn) userName() string {
+	if c.access == nil || c.access.login.User == nil {
+		return ""
+	}
+	return c.access.login.User.Name
 }
 
 func retrieves(op *record.Op) bool { return op.Kind == record.Get || op.Kind == record.GetAndTouch }
@@ -46,7 +58,7 @@ func (c *conn) guardGroup(b *batch) {
 		case !decided(&results[i]):
 			failed = true
 		case active:
-			guard.Succeeded(c.profile.id, ops[i].Key)
+			guard.Succeeded(c.profile.id, c.userName(), ops[i].Key)
 		}
 	}
 	if failed {
@@ -58,7 +70,6 @@ func (c *conn) guardGroup(b *batch) {
 //
 //go:noinline
 func (c *conn) noteFailedReads(b *batch) {
-	guard := c.server.opt.ReadGuard
 	entries, ops, results := b.group()
 	lost := c.uses.failedMultiGet // the client will not see the replies from here on
 	for i := 0; i < len(results); i++ {
@@ -67,13 +78,13 @@ func (c *conn) noteFailedReads(b *batch) {
 			if e.inRetrieval() {
 				i += c.noteFailedRetrieval(len(c.entries)-len(b.entries)+i, len(c.ops)-len(b.ops)+i)
 			} else {
-				guard.Failed(ops[i].Key)
+				c.noteKey(ops[i].Key)
 			}
 			c.uses.failedMultiGet = e.form == formBinary && e.quiet
 			lost = c.uses.failedMultiGet || c.closesOnError()
 		}
 	}
-	if !guard.Announce() || c.socket.writeErr != nil {
+	if !c.server.opt.ReadGuard.Announce() || c.socket.writeErr != nil {
 		return
 	}
 	// libmemcached connects anew after a server's error, and would reach a node that has not heard. It keeps its
@@ -97,7 +108,7 @@ func (c *conn) noteFailedRetrieval(at, op int) (following int) {
 		to++
 	}
 	for _, read := range c.ops[op-(at-from) : op+(to-at)+1] {
-		c.server.opt.ReadGuard.Failed(read.Key)
+		c.noteKey(read.Key)
 	}
 	if !c.entries[from].first {
 		c.noteKeys(c.resumed)
@@ -116,9 +127,11 @@ func (c *conn) noteUnaskedKeys() {
 	}
 }
 
+func (c *conn) noteKey(key []byte) { c.server.opt.ReadGuard.Failed(c.userName(), key) }
+
 func (c *conn) noteKeys(keys []byte) {
 	for key, more := word(keys); len(key) > 0; key, more = word(more) {
-		c.server.opt.ReadGuard.Failed(key)
+		c.noteKey(key)
 	}
 }
 
@@ -127,7 +140,7 @@ func (c *conn) noteRefusedRead(op *record.Op, e *entry) {
 	if !retrieves(op) || !c.guarded() {
 		return
 	}
-	c.server.opt.ReadGuard.Failed(op.Key)
+	c.noteKey(op.Key)
 	if e.inRetrieval() {
 		c.noteKeys(c.get.all)
 		c.noteUnaskedKeys()
@@ -144,7 +157,7 @@ func (c *conn) noteDroppedReads(ops []record.Op) {
 	failed := false
 	for i := range ops {
 		if retrieves(&ops[i]) {
-			c.server.opt.ReadGuard.Failed(ops[i].Key)
+			c.noteKey(ops[i].Key)
 			failed = true
 		}
 	}

@@ -17,17 +17,17 @@ type keyGuard struct {
 	cutOff            bool
 }
 
-func (g *keyGuard) Failed(key []byte) { g.failed[string(key)] = true }
-func (g *keyGuard) Active() bool      { return len(g.failed) > 0 }
+func (g *keyGuard) Failed(_ string, key []byte) { g.failed[string(key)] = true }
+func (g *keyGuard) Active() bool                { return len(g.failed) > 0 }
 
 func (g *keyGuard) Announce() bool {
 	g.announced = maps.Clone(g.failed)
 	return g.cutOff
 }
 
-func (g *keyGuard) Succeeded(_ int, key []byte) { g.read[string(key)] = true }
+func (g *keyGuard) Succeeded(_ int, _ string, key []byte) { g.read[string(key)] = true }
 
-func (g *keyGuard) Protects(_ int, key []byte) bool {
+func (g *keyGuard) Protects(_ int, _ string, key []byte) bool {
 	return g.failed[string(key)] && !g.read[string(key)]
 }
 

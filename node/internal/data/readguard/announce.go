@@ -122,7 +122,7 @@ func (g *Guard) nextPage(node ring.NodeID, f *feed) (page, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.failures.page(f.next, true, clock.Now())
-	if wanted && (len(p.Entries) > 0 || p.Overflow > 0) {
+	if wanted && len(p.Entries) > 0 {
 		return p, true
 	}
 	f.next, f.running = g.failures.end(), false
@@ -148,7 +148,7 @@ func (g *Guard) send(node ring.NodeID, p page) bool {
 func (g *Guard) receive(_ context.Context, p page) (struct{}, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(p.Entries) > 0 || p.Overflow > 0 {
+	if len(p.Entries) > 0 {
 		g.activate(g.failures.merge(p, clock.Now()))
 	}
 	return struct{}{}, nil

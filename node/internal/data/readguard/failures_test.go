@@ -8,10 +8,13 @@ import (
 	"kai/node/internal/ops/query"
 )
 
-const start = time.Hour
+const (
+	start = time.Hour
+	user  = 1 << 31
+)
 
 func isFailed(f *failures, key uint64, now time.Duration) bool {
-	_, failed := f.last(key, now)
+	_, failed := f.last(user, key, now)
 	return failed
 }
 
@@ -32,7 +35,7 @@ func copyOf(t *testing.T, f *failures, now, theirs time.Duration) *failures {
 func TestOnlyFailedKeysAreProtectedAndOnlyForTheWindow(t *testing.T) {
 	var f failures
 	for key := range uint64(5000) {
-		f.add(failure{key: key, at: start, own: true})
+		f.add(failure{key: key, user: user, at: start, own: true})
 	}
 	const theirs = 5 * time.Hour
 	other := copyOf(t, &f, start+10*time.Second, theirs+10*time.Second)
@@ -64,25 +67,29 @@ func TestHotKeyDoesNotFillTheLog(t *testing.T) {
 	}
 }
 
-func TestFullLogProtectsEveryKey(t *testing.T) {
+func TestOverflowProtectsEveryKeyFromOneUser(t *testing.T) {
+	const neighbor, theirKey, stranger = user + 1, 1 << 59, 1 << 60
 	var f failures
-	for key := range uint64(maxFailures) {
-		f.add(failure{key: key, at: start, own: true})
+	for key := range uint64(maxFailures / 2) {
+		f.add(failure{key: key, user: user, at: start, own: true})
 	}
-	const stranger = 1 << 60
 	if isFailed(&f, stranger, start) {
 		t.Fatal("a log that has dropped nothing protects another key")
 	}
-	later := start + 10*time.Second
-	for key := range uint64(maxFailures) {
-		f.add(failure{key: maxFailures + key, at: later, own: true})
+	for key := range uint64(4 * maxFailures) {
+		f.add(failure{key: maxFailures + key, user: user, at: start, own: true})
 	}
+	f.add(failure{key: theirKey, user: neighbor, at: start, own: true})
 	if len(f.log) > maxFailures || len(f.index) > maxFailures {
 		t.Errorf("the log has %d entries and the index %d", len(f.log), len(f.index))
 	}
-	for _, log := range []*failures{&f, copyOf(t, &f, later, later)} {
-		if !isFailed(log, 0, start+Window-1) || isFailed(log, stranger, start+Window) {
+	for _, log := range []*failures{&f, copyOf(t, &f, start, start)} {
+		if !isFailed(log, stranger, start+Window-1) || isFailed(log, stranger, start+Window) {
 			t.Error("the dropped keys are protected for the wrong time")
+		}
+		_, own := log.last(neighbor, theirKey, start)
+		if _, other := log.last(neighbor, stranger, start); !own || other {
+			t.Errorf("for another user, its failed key is protected: %v; any key is: %v", own, other)
 		}
 	}
 }

@@ -113,13 +113,15 @@ func (g *Guard) Active() bool {
 }
 
 // Failed protects a key that a client of this node could not read. Other nodes hear of it in Announce.
-func (g *Guard) Failed(key []byte) {
+func (g *Guard) Failed(user string, key []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := clock.Now()
-	g.failures.add(failure{key: ring.Hash(key), at: now, own: true})
+	g.failures.add(failure{key: ring.Hash(key), user: hashUser(user), at: now, own: true})
 	g.activate(now)
 }
+
+func hashUser(name string) uint32 { return uint32(ring.Hash([]byte(name))) }
 
 // activate needs mu.
 func (g *Guard) activate(failedAt time.Duration) {
@@ -127,11 +129,11 @@ func (g *Guard) activate(failedAt time.Duration) {
 }
 
 // Succeeded records that a client knows the key's value or its absence. Call it only while the guard is Active.
-func (g *Guard) Succeeded(client int, key []byte) {
+func (g *Guard) Succeeded(client int, user string, key []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	hash, now := ring.Hash(key), clock.Now()
-	if _, failed := g.failures.last(hash, now); !failed && g.missedAt.Load() == 0 {
+	if _, failed := g.failures.last(hashUser(user), hash, now); !failed && g.missedAt.Load() == 0 {
 		return
 	}
 	if g.readers == nil || len(g.readers) >= maxReaders {
@@ -142,7 +144,7 @@ func (g *Guard) Succeeded(client int, key []byte) {
 
 // Protects reports whether a read of the key has failed within the Window, and the client has not read it since. After
 // an absence of this node it first waits briefly to hear of the failures that it has missed.
-func (g *Guard) Protects(client int, key []byte) bool {
+func (g *Guard) Protects(client int, user string, key []byte) bool {
 	now := clock.Now()
 	if g.behind(now) {
 		g.catchUp()
@@ -154,7 +156,7 @@ func (g *Guard) Protects(client int, key []byte) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r := reader{client, ring.Hash(key)}
-	failedAt, failed := g.failures.last(r.key, now)
+	failedAt, failed := g.failures.last(hashUser(user), r.key, now)
 	readAt, read := g.readers[r]
 	if !read {
 		readAt, read = g.olderReaders[r]
