@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -131,7 +132,7 @@ func (tr *trial) whole() error {
 	}
 	for _, m := range tr.present() {
 		var health console.Health
-		if err := m.AdminGet("/api/health", "", &health); err != nil {
+		if err := m.CallAdmin(http.MethodGet, "/api/health", &health); err != nil {
 			return err
 		}
 		for _, f := range health.Findings {
@@ -197,7 +198,7 @@ func (tr *trial) followAdvice() {
 		var health console.Health
 		m.locked(func() { failures = m.failures })
 		_, reasons := m.Readyz()
-		_ = m.AdminGet("/api/health", "", &health) // a node that does not answer gives no advice
+		_ = m.CallAdmin(http.MethodGet, "/api/health", &health) // a node that does not answer gives no advice
 		switch {
 		case failures >= 3 && m == tr.damaged && !tr.plan.meets(redundant):
 			tr.logf("node %s says: %s", m.Name, m.Tail(1))
