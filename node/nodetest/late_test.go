@@ -339,6 +339,8 @@ func lateScripts() map[string]scriptedTale {
 	}
 	tale := func(play script, mutant string) scriptedTale { return scriptedTale{play, mutant, wrongOutcome} }
 	run := lateInput{commands: "set a, set b, set c, set d", ordered: true}
+	yielding := lateInput{commands: "set old, touch", ordered: true}
+	left := lateInput{commands: "replace a, touch", ordered: true, closed: true}
 	quiet := lateInput{commands: "set old", noreply: true}
 	held := func(cfg *Config) { cfg.hold = upgrade.V5 }
 	return map[string]scriptedTale{
@@ -349,6 +351,8 @@ func lateScripts() map[string]scriptedTale {
 		"delete before add":    tale(inSocket(open("delete"), "delete, add new", "not_found = new"), ""),
 		"a pipeline":           tale(inSocket(open("delete, set a, set b"), "set c", "deleted stored stored = c"), ""),
 		"an ordered run":       tale(inSocket(run, "set new", "stored stored stored stored = new"), "late.Ordered"),
+		"a yield in a batch":   tale(inSocket(yielding, "set new", "stored touched = new"), "late.OrderedYield"),
+		"an abandoned batch":   tale(inSocket(left, "set b", "unavailable touched = b"), "late.OrderedClosed"),
 		"two deletes":          tale(withWrongClocks(nil, twoLateDeletes), "late.OneDelete"),
 		"already running":      tale(withWrongClocks(nil, alreadyRunning), "late.Yield"),
 		"evidence elsewhere":   tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),

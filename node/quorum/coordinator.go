@@ -102,6 +102,7 @@ type Coordinator struct {
 	roster   roster
 	sticky   sticky
 	wides    wides
+	turns    turns
 	rounds   sync.Pool // of *round
 	reads    sync.Pool // of *readOp
 	manies   sync.Pool // of *manyRead

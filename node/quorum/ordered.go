@@ -23,8 +23,6 @@ const (
 	maxOrderedBytes = 1 << 20
 	// maxHeldBytes bounds the key and stored value of one hold. Larger ones are written one at a time.
 	maxHeldBytes = 64 << 10
-	// maxSingles bounds the mutations that run one at a time after batches have failed repeatedly.
-	maxSingles = 32
 	// holdShare is the part of the request timeout for which others wait for a hold.
 	holdShare = 8
 	// maxHoldLife is the longest that a replica lets them wait, whatever the holder asks for.
@@ -35,45 +33,19 @@ const (
 	noSlot = ^uint16(0)
 )
 
-// ordering is what a session has learned from its batches. Contended keys make them shorter and rarer, so that
-// failed attempts cost a bounded share of the work.
-type ordering struct {
-	halvings uint8  // of maxOrdered
-	singles  uint8  // mutations to run alone before the next batch
-	backoff  uint8  // what singles was set to last
-	largest  uint32 // the most bytes that a key of the last batch held
-}
-
-// holdLimit returns how many bytes each key of the next batch may hold. The more that is, the fewer keys it has.
-func (o *ordering) holdLimit() int {
-	return min(max(int(o.largest)*5/4, BulkBytes), maxHeldBytes)
-}
-
-func (o *ordering) learn(tried, done int) {
-	if done == tried {
-		o.halvings, o.backoff = max(o.halvings, 1)-1, 0
-		return
-	}
-	if maxOrdered>>o.halvings > session.MinOrdered {
-		o.halvings++
-	}
-	if o.singles = 1; done < session.MinOrdered { // the next mutation is the one that could not be held
-		o.backoff = min(2*o.backoff+1, maxSingles)
-		o.singles = o.backoff
-	}
-}
-
 // executeInOrder is Execute for a group of mutations that take effect in order; see session.Client.InOrder.
 //
 //go:noinline
 func (s *Session) executeInOrder(ops []record.Op, results []record.Result) {
-	began, shortest := s.ended, max(min(len(ops), session.MinOrdered), 2) // a short group saves a sync too
+	t := s.beginTurn(ops)
+	defer s.endTurn(t)
+	shortest := max(min(len(ops), session.MinOrdered), 2) // a short group saves a sync too
 	for len(ops) > 0 {
 		n := 0
 		if o := &s.ordering; o.singles > 0 {
 			o.singles--
 		} else if len(ops) >= shortest && s.c.mayHold() {
-			n = s.runBatch(ops[:min(len(ops), maxOrdered>>o.halvings)], results)
+			n = s.runAgainstRivals(ops[:min(len(ops), maxOrdered>>o.halvings)], results, t)
 		}
 		if n == 0 {
 			n = s.runJoined(ops, results)
@@ -83,7 +55,7 @@ func (s *Session) executeInOrder(ops []record.Op, results []record.Result) {
 			s.run(ops[:1], results[:1])
 		}
 		s.settleLate(ops[:n], results[:n])
-		if results[n-1].Status == record.Unavailable || s.ended-began > s.c.opts.Timeout/orderedShare {
+		if results[n-1].Status == record.Unavailable || s.ended-t.began > s.c.opts.Timeout/orderedShare {
 			session.Refuse(results[n:], record.Deferred)
 			return
 		}
@@ -108,6 +80,7 @@ type batch struct {
 	keys     []heldKey // in the order of their first mutations
 	members  []batchMember
 	limit    int // see ordering.holdLimit
+	refused  int // holds, not counting those of large values
 }
 
 // batchMember is one mutation of a batch.
@@ -145,7 +118,7 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 	s.began = s.ended
 	b.s, b.era, b.deadline = s, c.Era(), clock.Time(s.began+c.opts.Timeout)
 	b.cutoff = c.cutoff(&ops[0], b.deadline)
-	b.limit = s.ordering.holdLimit()
+	b.limit, b.refused = s.ordering.holdLimit(), 0
 	planned := b.plan(ops)
 	life := min(c.opts.Timeout/holdShare, maxHoldLife)
 	n := b.hold(life)
@@ -165,7 +138,7 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 		results[i] = m.m.res
 		s.keepMutation(m.forward, &ops[i], s.ended-s.began)
 	}
-	if s.ordering.learn(max(planned, 1), n); n > 0 {
+	if s.ordering.learn(max(planned, 1), n, len(b.keys), b.refused); n > 0 {
 		c.counters.OrderedBatches.Add(1)
 		c.counters.OrderedMutations.Add(uint64(n))
 		c.counters.Mutations.Add(uint64(n))
@@ -258,6 +231,9 @@ func (b *batch) hold(life time.Duration) int {
 			size = max(size, record.Holds(k.key, k.round.state))
 		}
 		largest = max(largest, size)
+		if k.round.nacked|k.round.busy != 0 && int(size) <= b.limit {
+			b.refused++
+		}
 		if i >= held || contested != 0 || k.round.outdated != 0 || int(size) > b.limit || k.readState(k.round) != nil {
 			n = min(n, k.first)
 		}
@@ -282,12 +258,7 @@ func (b *batch) stampFor(i int) (record.Stamp, error) {
 // apply computes the new states from the first n mutations, and returns for how many of them that was possible.
 func (b *batch) apply(n int) int {
 	c := b.s.c
-	for i, m := range b.members[:n] {
-		if overtaken, _ := c.overtaken(&m.m, b.keys[m.key].replaced); overtaken { // it runs alone
-			n = i
-			break
-		}
-	}
+	n = b.admitLate(n)
 	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
 		var err error
 		if b.keys[i].version, err = c.nextVersion(b.keys[i].lane); err != nil {

@@ -46,7 +46,7 @@ func (c *Coordinator) overtaken(m *mutation, last arrival.Mark) (overtaken, prov
 // yields leaves the value alone but counts as a change, so that its answer is chosen and given only once.
 func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint32) (res record.Result, wrote bool) {
 	overtaken, proven := c.overtaken(m, l.nextReplaced)
-	if overtaken && (proven && m.arrival.Policy == arrival.Yield || m.arrival.Policy == arrival.Trust) {
+	if overtaken && m.mayYield(proven) {
 		res, m.yielded = precede(&m.op, &l.nextReplaced.Effect, now)
 		if m.yielded {
 			return res, true
@@ -63,6 +63,11 @@ func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint
 		l.nextReplaced = c.opts.Clocks.Last(l.nextReplaced, m.markWith(arrival.Missed))
 	}
 	return res, wrote
+}
+
+// mayYield reports whether m, which is overtaken, may count as having come first.
+func (m *mutation) mayYield(proven bool) bool {
+	return proven && m.arrival.Policy == arrival.Yield || m.arrival.Policy == arrival.Trust
 }
 
 // precede returns the result that op would have had just before a write with the given effect. It fails if that write
