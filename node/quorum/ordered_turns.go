@@ -19,8 +19,8 @@ const (
 	keysPerPlace = 4
 )
 
-// turns lets the ordered groups of one node that share keys run one after the other, so that they do not spoil each other's
-// holds. A group waits only for earlier ones, and holds nothing meanwhile. No guarantee depends on it.
+// turns lets the ordered groups of one node that share keys run one after the other, so that they do not spoil each
+// other's holds. A group waits only for earlier ones, and holds nothing meanwhile.
 type turns struct {
 	mu   sync.Mutex
 	last map[uint64]*turn // by hash: the latest group with that key
