@@ -55,6 +55,10 @@ func (s *Server) MarkInput() (pending func() bool) {
 // acknowledging writes that it may have no time to save. The input of other connections is then no longer pending.
 func (s *Server) OnlyNoreply() { s.onlyNoreply.Store(true) }
 
+// NoreplyUsed is closed once any client has sent a noreply write. Such a client does not read errors, so Serve should
+// end before the Store begins to refuse writes.
+func (s *Server) NoreplyUsed() <-chan struct{} { return s.noreplyUsed }
+
 // screenStopping is screenGone for OnlyNoreply.
 //
 //go:noinline
@@ -127,7 +131,7 @@ func (c *conn) noteBusy(now int64) {
 	}
 	if !a.inBacklog && !a.endless && now-a.awaitedSince.Load() >= int64(lastFor) {
 		c.hold.resume() // the client is not the one that stalls
-		a.inBacklog, a.endless = true, !c.readToPause()
+		a.inBacklog, a.endless = true, !c.readToPause(lastFor)
 		if a.endless && c.uses.noreply {
 			c.cutOff()
 			return
@@ -148,17 +152,21 @@ func (c *conn) cutOff() {
 	c.socket.disconnect()
 }
 
-// cutOffAfterLoss follows a noreply write that has failed for good. A stopping node is unlikely to take the next one.
-func (c *conn) cutOffAfterLoss() {
-	if c.server.marked.Load() && c.socket.pollable() && !c.arrived.cutOff {
-		c.readToPause()
+// cutOffAfterFailure follows a failed attempt at a noreply write. A stopping node is unlikely to take the next write,
+// so it cuts the client off: when the write has failed for good, or at once if Serve is ending.
+func (c *conn) cutOffAfterFailure(forGood bool) {
+	if c.server.marked.Load() && c.socket.pollable() && !c.arrived.cutOff && (forGood || c.ownerEnds()) {
+		c.readToPause(0)
 		c.cutOff()
 	}
 }
 
-// readToPause moves input to the backlog, and reports whether the client has then paused or closed. Behind a full
-// receive buffer, a script that has exited looks the same as a client that never stops.
-func (c *conn) readToPause() bool {
+// ownerEnds reports whether the Serve that has accepted the connection is ending.
+func (c *conn) ownerEnds() bool { return c.owner != nil && c.owner.ctx.Err() != nil }
+
+// readToPause moves input to the backlog, and reports whether the client has paused or closed within the given time.
+// Behind a full receive buffer, a script that has exited looks the same as a client that never stops.
+func (c *conn) readToPause(within time.Duration) bool {
 	if c.socket.backlog == nil {
 		c.socket.backlog = &backlog{spool: &c.server.spool, rest: make([]byte, 0, spoolBlock)}
 	}
@@ -177,7 +185,7 @@ func (c *conn) readToPause() bool {
 			b.rest, quiet = b.rest[:len(b.rest)+n], 0
 		case err != syscall.EAGAIN || quiet >= backlogQuiet:
 			return true
-		case slept-quiet >= lastFor: // the socket is empty, so a reset now destroys no input
+		case slept-quiet >= within: // the socket is empty, so a reset now destroys no input
 			return false
 		default:
 			time.Sleep(backlogPoll)

@@ -24,6 +24,7 @@ type loadedServer struct {
 	log            strings.Builder
 	applied        atomic.Int64
 	hurried, fails atomic.Bool
+	refuses        atomic.Bool
 }
 
 func (s *loadedServer) Session() Session { return s }
@@ -37,6 +38,8 @@ func (s *loadedServer) Execute(ops []record.Op, results []record.Result) time.Du
 		switch {
 		case s.fails.Load():
 			results[i] = record.Result{Status: record.Unknown}
+		case s.refuses.Load():
+			results[i] = record.Result{Status: record.Unavailable}
 		case ops[i].Mutates():
 			results[i] = record.Result{Status: record.Stored}
 		default:
@@ -190,6 +193,25 @@ func TestStopCutsOffAClientWhoseWritesItRefuses(t *testing.T) {
 	s.MarkInput()
 	sendText(t, nc, loadSet)
 	reset(t, nc)
+}
+
+// Once Serve is ending, the client is not left to send while its write is retried.
+func TestEndingServerCutsOffAtTheFirstFailure(t *testing.T) {
+	s := startLoaded(t, "plaintext", Options{DrainTimeout: time.Hour})
+	s.refuses.Store(true)
+	s.MarkInput()
+	sendText(t, s.client, loadSet)
+	<-s.NoreplyUsed()
+	began := time.Now()
+	go s.stop()
+	reset(t, s.client)
+	if took := time.Since(began); took >= retryFor/2 {
+		t.Errorf("the client could send for %v", took)
+	}
+	s.refuses.Store(false)
+	if s.stop(); s.log.Len() > 0 {
+		t.Errorf("the log says: %s", &s.log)
+	}
 }
 
 func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {

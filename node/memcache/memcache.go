@@ -200,6 +200,8 @@ type Server struct {
 	shortened     rate.Sometimes // limits those of countShortened
 	marked        atomic.Bool    // a stop has called MarkInput
 	onlyNoreply   atomic.Bool    // and OnlyNoreply
+	noreplyUsed   chan struct{}  // see NoreplyUsed
+	noteNoreply   func()         // closes it once
 
 	refusals [numCauses]refusals
 	lines    lineBudget
@@ -225,6 +227,8 @@ func NewServer(o Options) *Server {
 		totals:  make([]shard, 2*runtime.GOMAXPROCS(0)),
 		conns:   make(map[int]*conn),
 	}
+	s.noreplyUsed = make(chan struct{})
+	s.noteNoreply = sync.OnceFunc(func() { close(s.noreplyUsed) })
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
 	s.spool.init(&o)
 	s.large.init(&s.buffers, o.BufferBytes, s.spool.enabled())

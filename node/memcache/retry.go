@@ -17,6 +17,7 @@ const (
 // retryNoreply repeats the group's noreply commands that were definitely not applied, as their client would if it
 // knew, and returns how long that took. An unknown outcome is never retried: the command could be applied twice.
 func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.Result) (took time.Duration) {
+	c.server.noteNoreply()
 	for {
 		var at []int
 		var again []record.Op
@@ -25,11 +26,17 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 				at, again = append(at, i), append(again, ops[i])
 			}
 		}
-		if len(at) == 0 || !c.worthRetrying(&entries[at[0]], results[at[0]].Cause, took) || c.life.late.Load() {
+		if len(at) == 0 || c.life.late.Load() {
 			c.group.retriesSpent = len(at) > 0
-			if len(at) > 0 && entries[at[0]].form == formStatus && !c.life.late.Load() {
-				c.cutOffAfterLoss() // only the text protocol hides the error
-			}
+			return took
+		}
+		first, cause := &entries[at[0]], results[at[0]].Cause
+		forGood := !c.worthRetrying(first, cause, took)
+		if first.form == formStatus && cause != record.Overloaded { // only the text protocol hides the error
+			c.cutOffAfterFailure(forGood)
+		}
+		if forGood {
+			c.group.retriesSpent = true
 			return took
 		}
 		if took == 0 {

@@ -21,8 +21,31 @@ func (m *Member) newDrainer() *drain.Drainer {
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
 		Loading: m.joining, MayHoldWrites: m.mayHoldWrites,
 		MarkInput: func() func() bool { return m.Clients.MarkInput() }, OnlyNoreply: func() { m.Clients.OnlyNoreply() },
+		NoreplyOpen: m.noreplyOpen, EndNoreply: m.endNoreply,
 		WasReady: m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.clocks.Cluster, Logger: m.log,
 	}))
+}
+
+// noreplyOpen implements drain.Options.NoreplyOpen.
+func (m *Member) noreplyOpen() bool {
+	port := m.port.Load()
+	return port != nil && isClosed(m.Clients.NoreplyUsed()) && !isClosed(port.served)
+}
+
+// endNoreply implements drain.Options.EndNoreply.
+func (m *Member) endNoreply() {
+	if port := m.port.Load(); port != nil {
+		port.endNoreply()
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 // setDraining never withdraws the drain of a failed disk. A hang may end in a failure before the Drainer is attached.

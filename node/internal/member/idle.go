@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,7 +23,7 @@ import (
 // exit, but start the node again.
 var ErrNotHibernated = errors.New("the idle node could not hibernate")
 
-// clientPort serves clients. With KAI_IDLE_STOP, it can end before the drain does.
+// clientPort serves clients. It ends before the drain does at an idle stop, and after endNoreply.
 type clientPort struct {
 	m         *Member
 	listeners []net.Listener
@@ -32,10 +33,15 @@ type clientPort struct {
 	supervised bool
 	// idle is closed when the node should stop for lack of commands, and served when all connections are closed.
 	idle, served chan struct{}
+	// endNoreply closes quorumEnds. See drain.Options.EndNoreply.
+	endNoreply func()
+	quorumEnds chan struct{}
 }
 
 func (m *Member) newClientPort(listeners []net.Listener, supervised bool) *clientPort {
 	p := &clientPort{m: m, supervised: supervised, idle: make(chan struct{}), served: make(chan struct{})}
+	p.quorumEnds = make(chan struct{})
+	p.endNoreply = sync.OnceFunc(func() { close(p.quorumEnds) })
 	for _, l := range listeners {
 		if socket, ok := l.(idle.Socket); ok && m.cfg.IdleStop > 0 {
 			pausable := idle.NewListener(socket)
@@ -47,18 +53,25 @@ func (m *Member) newClientPort(listeners []net.Listener, supervised bool) *clien
 }
 
 func (p *clientPort) serve(ctx context.Context) error {
-	if len(p.pausable) == 0 {
-		return p.serveAll(ctx)
-	}
 	ctx, dismiss := context.WithCancel(ctx)
 	group, _ := p.m.startAll(ctx, Task{"idle stop", func(ctx context.Context) error {
-		if idle.Await(ctx, p.m.idleOptions(p)) {
+		if len(p.pausable) > 0 && idle.Await(ctx, p.m.idleOptions(p)) {
 			if p.supervised {
 				p.withdrawAll() // they are paused, so the server would wait in vain for their queues to empty
 			}
 			close(p.idle)
 			dismiss()
 		}
+		return nil
+	}}, Task{"end of noreply", func(ctx context.Context) error {
+		for _, event := range []<-chan struct{}{p.quorumEnds, p.m.Clients.NoreplyUsed()} {
+			select {
+			case <-event:
+			case <-ctx.Done():
+				return nil
+			}
+		}
+		dismiss()
 		return nil
 	}})
 	err := p.serveAll(ctx)

@@ -169,6 +169,8 @@ type Member struct {
 	data       atomic.Pointer[DataPath]
 	claiming   atomic.Bool // see WatchFounding
 
+	port atomic.Pointer[clientPort] // nil until Run
+
 	unregistered atomic.Bool // see resume.Options.Unregistered
 	released     atomic.Bool // see Released
 	overtime     atomic.Bool // see memcache.Options.Overtime

@@ -52,6 +52,7 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 		Task{"peers", func(ctx context.Context) error { return m.Peers.Serve(ctx, h.Peers) }},
 		Task{"queries", m.Queries.Run}, Task{"read guard", m.ReadGuard.Run})
 	port := m.newClientPort(h.Clients, h.ClientWaits != nil)
+	m.port.Store(port)
 	if ctx.Err() != nil {
 		port.withdraw() // this run only hibernates, and must not take the clients that wait for the next one
 	}
@@ -71,6 +72,7 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 		port.withdraw()
 		// A failure ends the drain: a node that a copy has superseded must not keep voting.
 		deadline := time.Now().Add(cmp.Or(m.cfg.DrainTimeout, drain.InputWithoutDrain))
+		m.overtime.Store(true) // the stop may end the client port, and bounds its own wait for that
 		result = m.Drain.Stop(failed, ctx.Done())
 		defer m.allowOvertime(deadline)()
 	} else {

@@ -85,6 +85,9 @@ func (s *stop) check(ctx context.Context) State {
 		return Stopped
 	case !s.wantsSnapshot() && !s.delayOver(), s.missedInput():
 		return Delaying
+	}
+	s.endNoreply() // the wait for input may have been skipped or cut short
+	switch {
 	case !s.hibernated() && len(s.risk.critical) == 0:
 		return Stopped
 	case s.covered():

@@ -25,7 +25,13 @@ func (s *stop) awaitInput(ctx context.Context) {
 	if s.markInput(); s.o.Timeout == 0 && s.pending() {
 		s.refresh(ctx) // such a stop may not have surveyed its peers yet
 	}
-	for began := time.Now(); (s.pending() || s.neededForInput()) && s.mayAwaitInput() && s.tick(ctx); {
+	for began := time.Now(); (s.pending() || s.neededForInput()) && s.mayAwaitInput(); {
+		if !s.pending() {
+			s.endNoreply()
+		}
+		if !s.tick(ctx) {
+			return
+		}
 		if s.finishesLog() && passed(s.began.Add(inputOnShortNotice)) {
 			s.o.OnlyNoreply()
 		}
@@ -38,18 +44,28 @@ func (s *stop) awaitInput(ctx context.Context) {
 	}
 }
 
-// neededForInput reports whether another stopping node has input, for which it would lack a quorum without this one.
+// endNoreply ends the client port if this stop ends a quorum, and clients use noreply. They would not notice that
+// their writes are refused. Resetting their connections is not enough, because they connect again.
+func (s *stop) endNoreply() {
+	if len(s.risk.critical) > 0 {
+		s.o.EndNoreply()
+	}
+}
+
+// neededForInput reports whether this stop would take the quorum from a peer's input, or from the noreply clients of
+// any stopping node. A peer with such clients that is not stopping gets a moment, because its signal may be late.
 func (s *stop) neededForInput() bool {
+	early := !passed(s.began.Add(s.o.Timing.Settle))
 	for id, a := range s.risk.answers {
-		if id != s.o.Self && a.hasInput {
+		if id != s.o.Self && a.hasInput || a.noreply && a.stance.writable() && (a.stopping() || early) {
 			return len(s.risk.critical) > 0
 		}
 	}
 	return false
 }
 
-// missedInput reports that the survey of state Checking shows input of a peer that was signalled a moment after this
-// node. It does so only once, or busy nodes could keep each other waiting.
+// missedInput reports that only the survey of state Checking shows a reason to wait for input, because a peer was
+// signalled a moment after this node. It does so only once, or busy nodes could keep each other waiting.
 func (s *stop) missedInput() bool {
 	if s.returnedForInput {
 		return false

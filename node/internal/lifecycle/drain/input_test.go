@@ -1,7 +1,9 @@
 package drain
 
 import (
+	"cmp"
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,6 +56,57 @@ func TestStopWaitsForClientInput(t *testing.T) {
 				n := w.node(nodeIDs(tt.stop)[0])
 				if n.took < tt.after || n.took > tt.after+3*second || (n.result.Snapshot != "") != tt.snapshot {
 					t.Errorf("stopped after %v with %+v, want %v\n%s", n.took, n.result, tt.after, &n.log)
+				}
+			})
+		})
+	}
+}
+
+// Node a has noreply clients, which are idle at the signal. No stop may take their quorum before its port has ended.
+func TestStopEndsNoreplyClientsBeforeTheQuorum(t *testing.T) {
+	const moment = 400 * time.Millisecond
+	for name, tt := range map[string]struct {
+		size         int
+		tune         func(*Options, *Cluster)
+		first, later string // the nodes that get a signal, and those that get it a moment later
+		ends         bool   // the stop ends the port, and does not leave that to the exit
+		within       time.Duration
+	}{
+		"a single node":       {size: 1, first: "a", ends: true},
+		"all nodes":           {size: 3, first: "abc", ends: true},
+		"without a bucket":    {size: 3, first: "abc", tune: noBucket, ends: true},
+		"no drain timeout":    {size: 3, first: "abc", tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }, ends: true},
+		"its peers are first": {size: 3, first: "bc", later: "a", ends: true},
+		"the quorum survives": {size: 3, first: "a", within: moment},
+		"a peer restarts":     {size: 3, first: "b", within: moment},
+		"it keeps running":    {size: 3, first: "bc", tune: noBucket, within: 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, began := newWorld(t, tt.size, tt.tune), time.Now()
+				a := w.node("a")
+				a.noreply.Store(true)
+				var stops sync.WaitGroup
+				stops.Go(func() { w.stop(tt.first) })
+				stops.Go(func() { time.Sleep(moment); w.stop(tt.later) })
+				for ; tt.ends && a.noreplyOpen(); time.Sleep(time.Millisecond) {
+					writable := 0
+					for _, n := range w.nodes {
+						if !n.down.Load() && !n.frozen.Load() {
+							writable++
+						}
+					}
+					if writable <= tt.size/2 {
+						t.Errorf("the quorum has ended after %v, while the port is open", time.Since(began))
+						break
+					}
+				}
+				stops.Wait()
+				if ends := a.portEnds.Load() != nil; ends != tt.ends {
+					t.Errorf("the stop has ended the port: %t", ends)
+				}
+				if took := time.Since(began); took > cmp.Or(tt.within, portTakes+3*time.Second) {
+					t.Errorf("the stop took %v", took)
 				}
 			})
 		})

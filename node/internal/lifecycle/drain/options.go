@@ -38,7 +38,11 @@ type Options struct {
 	MarkInput func() (pending func() bool)
 	// OnlyNoreply makes the node refuse every write that asks for a reply. Only noreply input is pending from then on.
 	OnlyNoreply func()
-	Timing      Timing
+	// NoreplyOpen reports whether clients have used noreply, and the client port has not ended. It must not block.
+	NoreplyOpen func() bool
+	// EndNoreply ends the client port as soon as NoreplyOpen is true. It does not wait, and may be called repeatedly.
+	EndNoreply func()
+	Timing     Timing
 	// Wall names final snapshots.
 	Wall   func() time.Time
 	Logger *slog.Logger

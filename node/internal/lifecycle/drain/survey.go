@@ -19,7 +19,7 @@ import (
 //
 //	field.SurveyTag, stance (1 byte), time of the freeze (8), hibernation flags (1), hibernation joined (4)
 //
-// A node with damaged partitions appends one byte, which releases up to 0.5.0 neither send nor read.
+// Up to three bytes follow, for answer.damaged, answer.hasInput and answer.noreply. Trailing zeros are left out.
 
 // Flags of a survey request.
 const (
@@ -64,6 +64,7 @@ type answer struct {
 	waking     bool // see Drainer.waking
 	damaged    bool // see Cluster.Damaged
 	hasInput   bool // see Drainer.hasInput
+	noreply    bool // see Options.NoreplyOpen
 }
 
 // stopping reports whether the node answers and is on its way out.
@@ -79,7 +80,7 @@ func (d *Drainer) ownAnswer() answer {
 	case state == Stopped && a.frozenAt != 0:
 		a.stance = finished
 	}
-	a.damaged, a.hasInput = c.Damaged(), d.hasInput.Load()
+	a.damaged, a.hasInput, a.noreply = c.Damaged(), d.hasInput.Load(), d.o.NoreplyOpen()
 	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
 		if number, durable := c.Gate.Suspended(); durable {
 			a.joined, a.locked = number, c.Backup != nil && c.Backup.Locked()
@@ -107,14 +108,13 @@ func (d *Drainer) Answer(call *message.Call) {
 	}
 	items = binary.LittleEndian.AppendUint32(items, a.joined)
 	// Releases that do not know these last bytes ignore them.
-	switch {
-	case a.hasInput && a.damaged:
-		items = append(items, 1, 1)
-	case a.hasInput:
-		items = append(items, 0, 1)
-	case a.damaged:
-		items = append(items, 1)
+	var last [3]byte
+	for i, set := range []bool{a.damaged, a.hasInput, a.noreply} {
+		if set {
+			last[i] = 1
+		}
 	}
+	items = append(items, bytes.TrimRight(last[:], "\x00")...)
 	call.Reply = message.Reply{Status: message.OK, Items: items}
 	call.Completion.Done(call)
 }
@@ -210,7 +210,7 @@ func parseAnswer(reply *message.Reply, draining bool) answer {
 			stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
 			hibernates: body[9] != 0, locked: body[9]&flagLocked != 0, waking: body[9]&flagWaking != 0,
 			joined: binary.LittleEndian.Uint32(body[10:]), damaged: len(body) > 14 && body[14] != 0,
-			hasInput: len(body) > 15 && body[15] != 0,
+			hasInput: len(body) > 15 && body[15] != 0, noreply: len(body) > 16 && body[16] != 0,
 		}
 	case draining:
 		return answer{stance: oldDraining}

@@ -32,12 +32,29 @@ type fakeNode struct {
 	*Drainer
 	inputUntil  time.Time                 // when its clients' input is carried out
 	onlyNoreply atomic.Pointer[time.Time] // since when
+	// noreply is set if its clients use noreply. portEnds is then when the last of their connections ends.
+	noreply  atomic.Bool
+	portEnds atomic.Pointer[time.Time]
 
 	down, failed, released, frozen atomic.Bool
 	signal                         chan struct{}
 	log                            bytes.Buffer
 	result                         Result
 	took                           time.Duration
+}
+
+// portTakes is how long a client port takes to end.
+const portTakes = 1500 * time.Millisecond
+
+func (n *fakeNode) endNoreply() {
+	if n.noreply.Load() {
+		n.portEnds.CompareAndSwap(nil, new(time.Now().Add(portTakes)))
+	}
+}
+
+func (n *fakeNode) noreplyOpen() bool {
+	end := n.portEnds.Load()
+	return n.noreply.Load() && (end == nil || !passed(*end))
 }
 
 func never() bool { return false }
@@ -69,7 +86,8 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 			SetStopping: func(string) {}, Notice: noNotice, Loading: never, Wall: time.Now,
 			MarkInput:   func() func() bool { return func() bool { return time.Now().Before(n.inputUntil) } },
 			OnlyNoreply: func() { n.onlyNoreply.CompareAndSwap(nil, new(time.Now())) },
-			WasReady:    func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
+			NoreplyOpen: n.noreplyOpen, EndNoreply: n.endNoreply,
+			WasReady: func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
 		}
 		c := Cluster{
 			Damaged: never, Gate: openGate{}, Meta: openGate{},
