@@ -95,6 +95,7 @@ type Machine struct {
 	cluster    atomic.Pointer[Cluster]
 	hold       atomic.Pointer[hold]
 	connected  atomic.Bool               // see AwaitQuorums
+	peersServe atomic.Bool               // likewise
 	firstReady atomic.Pointer[time.Time] // nil until the node has been ready
 	noClients  atomic.Pointer[error]     // see SetSocketFault
 	changed    chan struct{}             // wakes Run

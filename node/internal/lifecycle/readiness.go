@@ -19,6 +19,9 @@ const RestartAdvice = "restart the missing nodes, or run kai recover if their di
 const BucketAwaited = "this node has hibernated, and needs its bucket to rule out that other nodes have resumed the " +
 	"cluster; repair the bucket or, only if none has, run kai recover --confirm NAME --without-bucket on each node"
 
+// peersAwaited is the reason of a restarted node that reaches its peers, but has not found them serving.
+const peersAwaited = "too few other nodes serve, because they are starting, stopping or hibernating; check their /readyz"
+
 // SocketLost begins the reason of a node that cannot bind its Unix socket again.
 const SocketLost = "clients cannot connect to the Unix socket"
 
@@ -124,6 +127,10 @@ func (m *Machine) assess(s *Status, c *Cluster) {
 			s.Reasons = append(s.Reasons, "peer "+addr+
 				" is alive in gossip but unreachable; check that its KAI_PEER_LISTEN port is open to this node")
 		}
+	}
+	// The node may have been down while its peers hibernated. Their links are up, but they serve nothing.
+	if s.Ready && c.readyBefore && !m.peersServe.Load() {
+		s.Ready, s.Reasons = false, append(s.Reasons, peersAwaited)
 	}
 }
 

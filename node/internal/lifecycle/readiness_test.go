@@ -21,6 +21,7 @@ type fake struct {
 	missing func() int // partitions without a quorum, of 64
 	lacking string
 	waiting time.Duration
+	asleep  int // partitions whose replicas are in reach, but do not serve
 	log     strings.Builder
 }
 
@@ -64,6 +65,7 @@ func (f *fake) run(t *testing.T, d time.Duration) (ready bool) {
 		m.connected.Store(true) // or Run would poll faster, and the tests count polls as seconds
 		ctx, cancel := context.WithTimeout(t.Context(), d)
 		defer cancel()
+		go m.AwaitQuorums(ctx, func() bool { return true }, func(context.Context) int { return 64 - f.asleep })
 		if err := m.Run(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -102,6 +104,15 @@ func TestReadinessAcrossRestarts(t *testing.T) {
 		f.view.Nodes = []ring.NodeInfo{{Node: ring.Node{ID: "2"}, PeerAddr: "peer:1", Alive: start.peerAlive}}
 		if got := f.run(t, start.uptime); got != start.ready {
 			t.Errorf("%s: ready is %t", start.name, got)
+		}
+	}
+}
+
+func TestRestartedNodeIsReadyOnceHalfOfThePartitionsServe(t *testing.T) {
+	for asleep, want := range map[int]bool{0: true, 32: true, 33: false, 64: false} {
+		f := &fake{missing: func() int { return 0 }, meta: map[string][]byte{readyMark: {1}}, asleep: asleep}
+		if ready := f.run(t, 90*time.Second); ready != want || !ready && !strings.Contains(f.log.String(), peersAwaited) {
+			t.Errorf("%d partitions do not serve: ready is %t\n%s", asleep, ready, &f.log)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"kai/node/internal/base/beat"
@@ -13,6 +14,8 @@ const (
 	// quorumGrace is how long a node that has its data holds requests while its peers start.
 	quorumGrace = 5 * time.Second
 	quorumPoll  = 25 * time.Millisecond
+	// latePoll replaces quorumPoll once requests are no longer held.
+	latePoll = 250 * time.Millisecond
 )
 
 // hold is what a request waits for. It is replaced, never modified.
@@ -41,16 +44,32 @@ func (m *Machine) AwaitStart(ctx context.Context) (waited, awake bool) {
 // Holding reports whether AwaitStart would hold a request now.
 func (m *Machine) Holding() bool { return m.hold.Load().released != nil }
 
-// AwaitQuorums calls serve until it reports that quorums would answer a request, or the node has stopped waiting for
-// that. A link that is up proves too little: the peer may open its data path a moment later than this node.
-func (m *Machine) AwaitQuorums(ctx context.Context, serve func(context.Context) bool) {
-	for !m.hold.Load().awake && !serve(ctx) {
-		if !beat.Sleep(ctx, quorumPoll) {
+// AwaitQuorums polls serving, the number of partitions whose quorums would answer a request. A link that is up proves
+// too little: the peer may open its data path later than this node, or hibernate. Requests are held, for a while, until
+// the clock is checked and all partitions serve. A restarted node is not ready until half of them do. Call it after
+// Attach.
+func (m *Machine) AwaitQuorums(ctx context.Context, clockChecked func() bool, serving func(context.Context) int) {
+	all := m.cluster.Load().Partitions
+	confirm := func(fact *atomic.Bool, holds bool) bool {
+		if holds && !fact.Swap(true) {
+			m.report(func(*Facts) {}) // wakes Run
+		}
+		return fact.Load()
+	}
+	for {
+		n := serving(ctx)
+		peersServe := confirm(&m.peersServe, all-n <= all/2)
+		interval := quorumPoll
+		if confirm(&m.connected, n == all && clockChecked() || m.hold.Load().awake) {
+			if peersServe {
+				return
+			}
+			interval = latePoll
+		}
+		if !beat.Sleep(ctx, interval) {
 			return
 		}
 	}
-	m.connected.Store(true)
-	m.report(func(*Facts) {}) // wakes Run
 }
 
 // waker decides whether requests are held. It belongs to Run.

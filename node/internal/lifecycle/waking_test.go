@@ -65,7 +65,12 @@ func TestRequestsAreHeldWhileTheNodeWakes(t *testing.T) {
 				w.o.Blocked = w.blocked.Load
 				w.open = func() {
 					f.open(w.Machine)
-					go w.AwaitQuorums(ctx, func(context.Context) bool { return !w.peersLate.Load() })
+					go w.AwaitQuorums(ctx, func() bool { return true }, func(context.Context) int {
+						if w.peersLate.Load() {
+							return 0
+						}
+						return 64
+					})
 				}
 				go func() { _ = w.Run(ctx) }() // it returns nil
 				c.first(w)

@@ -45,9 +45,7 @@ func (m *Member) attachLifecycle(d *DataPath) {
 		},
 	})
 	d.add("first quorums", func(ctx context.Context) error {
-		m.Lifecycle.AwaitQuorums(ctx, func(ctx context.Context) bool {
-			return m.clocks.Checked() && m.Drain.QuorumsServe(ctx)
-		})
+		m.Lifecycle.AwaitQuorums(ctx, m.clocks.Checked, m.Drain.Serving)
 		return nil
 	})
 	d.add("supply", func(ctx context.Context) error {

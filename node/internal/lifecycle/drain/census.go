@@ -3,6 +3,8 @@ package drain
 import (
 	"context"
 
+	"kai/node/internal/contract/replicas"
+	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
 
@@ -53,15 +55,21 @@ func (d *Drainer) Unfit(ctx context.Context) func(ring.NodeID) string {
 	}
 }
 
-// QuorumsServe reports whether a survey finds a quorum of every partition that votes and is not suspended. Like
-// Census, it takes none on a node that is stopping.
-func (d *Drainer) QuorumsServe(ctx context.Context) bool {
+// Serving takes a survey, and counts the partitions with a quorum that votes and is not suspended. It takes none, and
+// returns 0, on a node that is stopping or suspended.
+func (d *Drainer) Serving(ctx context.Context) (partitions int) {
 	c := d.cluster.Load()
 	if c == nil || d.Stopping() || d.Hibernating() {
-		return false
+		return 0
 	}
 	answers := d.survey(ctx, c, 0, 0)
-	return haveQuorums(c, func(id ring.NodeID) bool { return answers[id].stance.writable() && answers[id].joined == 0 })
+	serves := func(id ring.NodeID) bool { return answers[id].stance.writable() && answers[id].joined == 0 }
+	for _, conf := range cluster.Configurations(c.Table) {
+		if replicas.ReadWrite.MetJointly(c.Quorum, conf, serves) {
+			partitions++
+		}
+	}
+	return partitions
 }
 
 // withoutHung marks the staying peers whose disks hang as absent: they answer surveys, but accept no writes.

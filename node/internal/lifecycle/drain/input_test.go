@@ -79,7 +79,7 @@ func TestStopEndsNoreplyClientsBeforeTheQuorum(t *testing.T) {
 		"its peers are first": {size: 3, first: "bc", later: "a", ends: true},
 		"the quorum survives": {size: 3, first: "a", within: moment},
 		"a peer restarts":     {size: 3, first: "b", within: moment},
-		"it keeps running":    {size: 3, first: "bc", tune: noBucket, within: 2 * time.Second},
+		"it keeps running":    {size: 3, first: "bc", tune: noBucket, within: 4 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -170,6 +170,27 @@ func TestOperatorsWordDoesNothingWhileTheBucketWorks(t *testing.T) {
 	})
 }
 
+// The first node to stop does not hibernate. It cannot serve without its peers, which wait for the bucket.
+func TestNodeIsNotReadyWhileItsPeersHibernate(t *testing.T) {
+	tell(t, withoutDrainTimeout(3), func(e *episode) error {
+		e.writeToTheLog()
+		for _, m := range e.all() {
+			m.shutDown(2 * time.Minute)
+		}
+		heal := during(&e.outages.down)
+		e.together(e.all(), 0, func(m *machine) { m.restart(0) })()
+		e.sleep(40 * time.Second)
+		var err error
+		for _, m := range e.all() {
+			if m.running().Lifecycle.WasReady() {
+				err = fmt.Errorf("%s has been ready without a quorum", m)
+			}
+		}
+		heal()
+		return errors.Join(err, e.awaitReady(e.all()...))
+	})
+}
+
 // The old nodes return at once, and can reach neither the bucket nor the empty nodes that have resumed the cluster.
 func TestHibernatedNodesDoNotServeBesideASuccessor(t *testing.T) {
 	tell(t, withoutDrainTimeout(3), func(e *episode) error {
