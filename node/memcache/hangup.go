@@ -88,8 +88,12 @@ func (c *conn) awaitDelivery() {
 	c.life.on(eventRestrict)
 	began := time.Now()
 	heard := began
-	for overdue := false; !c.life.late.Load() && (!overdue || c.work != nil && c.uses.noreply); {
+	for overdue, sending := false, false; !c.life.late.Load() && (!overdue || sending && c.uses.noreply); {
+		if overdue { // a stream that stays ahead of the Store is cut off like marked input
+			c.arrived.awaitedSince.CompareAndSwap(0, monotonic())
+		}
 		overdue = time.Since(began) >= lastFor
+		readsBefore := c.caller.Reads
 		c.socket.readFor(deliveryPoll)
 		err := c.socket.poll(func() rawio.Then {
 			reads := c.caller.Reads
@@ -110,6 +114,7 @@ func (c *conn) awaitDelivery() {
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return
 		}
+		sending = c.work != nil || c.caller.Reads != readsBefore || c.socket.unread() > 0
 	}
 	if c.work != nil {
 		c.closeWith(causeShuttingDown, lineShuttingDown)
