@@ -11,7 +11,7 @@ import (
 	"kai/node/internal/test/testwait"
 )
 
-// A client is idle at the signal, and keeps sending. The stop ends the quorum, but must not refuse its writes unnoticed.
+// A client is idle at the signal, and keeps sending. The stop ends the quorum, but must not drop its writes.
 func TestStopOfTheOnlyNodeKeepsANoreplyStream(t *testing.T) {
 	t.Parallel()
 	dir, bucket := t.TempDir(), "KAI_BACKUP_URL=file://"+t.TempDir()

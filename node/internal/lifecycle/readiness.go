@@ -20,7 +20,7 @@ const BucketAwaited = "this node has hibernated, and needs its bucket to rule ou
 	"cluster; repair the bucket or, only if none has, run kai recover --confirm NAME --without-bucket on each node"
 
 // peersAwaited is the reason of a restarted node that reaches its peers, but has not found them serving.
-const peersAwaited = "too few other nodes serve, because they are starting, stopping or hibernating; check their /readyz"
+const peersAwaited = "too few other nodes serve: they are starting, stopping or hibernating; check their /readyz"
 
 // SocketLost begins the reason of a node that cannot bind its Unix socket again.
 const SocketLost = "clients cannot connect to the Unix socket"

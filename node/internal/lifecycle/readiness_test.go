@@ -111,7 +111,8 @@ func TestReadinessAcrossRestarts(t *testing.T) {
 func TestRestartedNodeIsReadyOnceHalfOfThePartitionsServe(t *testing.T) {
 	for asleep, want := range map[int]bool{0: true, 32: true, 33: false, 64: false} {
 		f := &fake{missing: func() int { return 0 }, meta: map[string][]byte{readyMark: {1}}, asleep: asleep}
-		if ready := f.run(t, 90*time.Second); ready != want || !ready && !strings.Contains(f.log.String(), peersAwaited) {
+		ready := f.run(t, 90*time.Second)
+		if ready != want || !ready && !strings.Contains(f.log.String(), peersAwaited) {
 			t.Errorf("%d partitions do not serve: ready is %t\n%s", asleep, ready, &f.log)
 		}
 	}
