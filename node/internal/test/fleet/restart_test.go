@@ -143,6 +143,7 @@ func resumeOnAnOperatorsWord(e *episode) error {
 	err = errors.Join(err, e.awaitReady(e.all()...))
 	e.setAll(e.all()[0])
 	e.together(e.all(), 0, func(m *machine) { m.losePower()() })()
+	e.sleep(5 * time.Second) // the last health check is from before the power loss
 	err = errors.Join(err, e.awaitReady(e.all()...))
 	heal()
 	e.stopAll() // at once, so that the stop finds the old hibernation in the bucket
