@@ -6,13 +6,14 @@ import (
 	"net"
 	"syscall"
 
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/readguard"
 	"kai/node/ring"
 )
 
 func (m *Member) newReadGuard() *readguard.Guard {
 	return readguard.New(tuned(m, readguard.Options{
-		Queries: m.Queries, WriteQuorum: m.cfg.Quorum.W, Silent: m.silent,
+		Queries: m.Queries, WriteQuorum: replicas.Write.Size(m.cfg.Quorum, m.cfg.Quorum.N), Silent: m.silent,
 		Linked: func(id ring.NodeID) bool { return m.Mesh.Peer(id).Healthy() },
 		Peers: func() (ids []ring.NodeID) {
 			for _, link := range m.Mesh.Links() {
