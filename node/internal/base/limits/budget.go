@@ -68,7 +68,7 @@ func newBudget(root string, asked, cache int64) Budget {
 	b.WriteBuffer = clamp(min(limit/8, limit/16*3-32<<20), 16<<20, buffer) / 8 * 11
 
 	b.Requests, b.Replies = limit/16, limit/32
-	b.Connections = limit/8 + 32<<20 // 4,096 TLS connections at MinMemory
+	b.Connections = limit/8 + 32<<20                // 4,096 TLS connections at MinMemory
 	b.Background = clamp(32<<20, limit/16, limit/8) // with less, a bulk load overflows the backup's journal
 	b.LinkQueue = clamp(limit/128, 4<<20, 16<<20)
 	// The table yields to an explicit cache. Below its needs, the heap would be collected continuously.
