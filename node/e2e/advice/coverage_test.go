@@ -28,6 +28,7 @@ var notFollowed = []struct{ finding, words, reason string }{
 	{"node_silent", "Run `kai doctor` again",
 		"a node must stall long enough to miss a query but not to lose its links, which a test hits only by chance"},
 	{"refusals", "send the unanswered commands", "only a process that is about to exit has these refusals"},
+	{"refusals", "raise KAI_MEMORY_LIMIT, or use smaller connection pools", "only the log gives it, and doctor does not"},
 	{"requests_failed", "Nodes were overloaded",
 		"shedding fails no command, so requests of an overloaded node fail only by chance"},
 	{"memory_thrashing", "If other processes share",
