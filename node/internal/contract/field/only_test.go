@@ -28,7 +28,7 @@ var mayUse = map[string][]string{
 	"Request.Ballot": {
 		"quorum/fence.go", "quorum/mutate.go", "quorum/ordered.go", "quorum/tally.go", "quorum/vote.go",
 		"quorum/wide.go", "repair/heal_lost.go", "replica/hold.go", "replica/replica.go", "replica/vote.go",
-		"replica/wide.go",
+		"replica/wide.go", "quorum/ordered_rivals.go",
 	},
 	"Request.Configuration": {
 		"internal/data/topology/table.go", "placement/move.go", "placement/places.go", "quorum/coordinator.go",
@@ -37,7 +37,7 @@ var mayUse = map[string][]string{
 	"Reply.Ballot": {
 		"internal/data/keyspace/predict.go", "internal/ops/inspect/old.go", "quorum/era.go", "quorum/fence.go",
 		"quorum/read.go", "quorum/round.go", "quorum/sticky.go", "quorum/wide.go", "repair/heal_lost.go",
-		"repair/take.go", "replica/invariants.go", "replica/read.go", "replica/vote.go",
+		"repair/take.go", "replica/invariants.go", "replica/read.go", "replica/vote.go", "quorum/ordered_rivals.go",
 	},
 	"Op.Delta":       {"record/op.go", "memcache/binary.go", "memcache/meta.go", "memcache/parse.go"},
 	"Reply.Recorded": {"quorum/dispatch.go", "quorum/forwarded.go"},
