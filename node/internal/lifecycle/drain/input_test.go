@@ -72,10 +72,12 @@ func TestStopEndsNoreplyClientsBeforeTheQuorum(t *testing.T) {
 		ends         bool   // the stop ends the port, and does not leave that to the exit
 		within       time.Duration
 	}{
-		"a single node":       {size: 1, first: "a", ends: true},
-		"all nodes":           {size: 3, first: "abc", ends: true},
-		"without a bucket":    {size: 3, first: "abc", tune: noBucket, ends: true},
-		"no drain timeout":    {size: 3, first: "abc", tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }, ends: true},
+		"a single node":    {size: 1, first: "a", ends: true},
+		"all nodes":        {size: 3, first: "abc", ends: true},
+		"without a bucket": {size: 3, first: "abc", tune: noBucket, ends: true},
+		"no drain timeout": {
+			size: 3, first: "abc", tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }, ends: true,
+		},
 		"its peers are first": {size: 3, first: "bc", later: "a", ends: true},
 		"the quorum survives": {size: 3, first: "a", within: moment},
 		"a peer restarts":     {size: 3, first: "b", within: moment},

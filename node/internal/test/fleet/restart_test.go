@@ -66,7 +66,9 @@ func TestScaleToZeroWithoutADrainTimeout(t *testing.T) {
 		})
 	}
 	for _, size := range []int{3, 5} {
-		t.Run(fmt.Sprint(size, " in turn"), func(t *testing.T) { tell(t, withoutDrainTimeout(size), scaleToZeroInTurn) })
+		t.Run(fmt.Sprint(size, " in turn"), func(t *testing.T) {
+			tell(t, withoutDrainTimeout(size), scaleToZeroInTurn)
+		})
 	}
 	t.Run("without a log", func(t *testing.T) {
 		tell(t, func(p *Plan) { withoutDrainTimeout(3)(p); p.BackupContinuous = 0 }, scaleToZeroTogether)
