@@ -20,7 +20,7 @@ func TestStopOfTheOnlyNodeKeepsANoreplyStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nc.Close()
+	defer func() { _ = nc.Close() }()
 	var sent atomic.Int64
 	failed := make(chan struct{})
 	go func() {
@@ -32,7 +32,9 @@ func TestStopOfTheOnlyNodeKeepsANoreplyStream(t *testing.T) {
 			sent.Add(1)
 		}
 	}()
-	testwait.Until(t, "a write is stored", func() bool { return strings.HasPrefix(ask(t, addr, "get k3\r\n"), "VALUE") })
+	testwait.Until(t, "a write is stored", func() bool {
+		return strings.HasPrefix(ask(t, addr, "get k3\r\n"), "VALUE")
+	})
 	stop()
 	<-failed
 

@@ -28,8 +28,13 @@ func startBudgeted(t *testing.T, transport string, bytes int64) budgeted {
 	if transport == "Unix" {
 		ln := listenUnix(t)
 		network, addr = "unix", "k.sock"
-		done := make(chan error)
-		go func() { done <- s.Serve(t.Context(), ln) }()
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			if err := s.Serve(t.Context(), ln); err != nil {
+				t.Error(err)
+			}
+		}()
 		t.Cleanup(func() { <-done })
 	} else {
 		addr = serveWith(t, s, nil)
