@@ -132,8 +132,10 @@ func (i *incarnation) tuneBucket(options any) {
 // histories cheap and lets it perform the task's steps itself.
 func (c *Cluster) runs(task string) bool {
 	switch task {
-	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer", "first quorums":
+	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer":
 		return false // they need sockets, or watch what is not simulated
+	case "first quorums":
+		return c.AwaitsQuorums
 	case "clock":
 		return c.KeepsTime
 	case "repair", "handoff":

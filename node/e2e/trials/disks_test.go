@@ -247,7 +247,7 @@ func (tr *trial) countReplicasToMove() (left int, err error) {
 	members := tr.present()
 	for _, m := range members {
 		var ring console.Ring
-		if err := m.AdminGet("/api/ring", "", &ring); err != nil {
+		if err := m.CallAdmin("GET", "/api/ring", &ring); err != nil {
 			return 0, err
 		}
 		joined := 0

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -132,7 +131,7 @@ func (tr *trial) whole() error {
 	}
 	for _, m := range tr.present() {
 		var health console.Health
-		if err := m.CallAdmin(http.MethodGet, "/api/health", &health); err != nil {
+		if err := m.CallAdmin("GET", "/api/health", &health); err != nil {
 			return err
 		}
 		for _, f := range health.Findings {
@@ -154,7 +153,7 @@ func (tr *trial) whole() error {
 // replicated returns an error unless m reports that the members hold as many replicas as they can, and that none moves.
 func (tr *trial) replicated(m *member) error {
 	var status console.Status
-	if err := m.AdminGet("/api/status", "", &status); err != nil || status.Cluster.Quorum == "" {
+	if err := m.CallAdmin("GET", "/api/status", &status); err != nil || status.Cluster.Quorum == "" {
 		return errors.Join(fmt.Errorf("node %s has no cluster", m.Name), err)
 	}
 	held, members := 0, tr.present()
@@ -198,7 +197,7 @@ func (tr *trial) followAdvice() {
 		var health console.Health
 		m.locked(func() { failures = m.failures })
 		_, reasons := m.Readyz()
-		_ = m.CallAdmin(http.MethodGet, "/api/health", &health) // a node that does not answer gives no advice
+		_ = m.CallAdmin("GET", "/api/health", &health) // a node that does not answer gives no advice
 		switch {
 		case failures >= 3 && m == tr.damaged && !tr.plan.meets(redundant):
 			tr.logf("node %s says: %s", m.Name, m.Tail(1))

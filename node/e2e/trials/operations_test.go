@@ -47,7 +47,7 @@ func (tr *trial) onceSettled(command string, args ...string) kaiRun {
 func (tr *trial) awaitConfirmedTime() {
 	doubts := func(m *member) bool {
 		var status console.Status
-		err := m.AdminGet("/api/status", "", &status)
+		err := m.CallAdmin("GET", "/api/status", &status)
 		return err == nil && !status.ClusterTime.IsZero() && status.ClusterTime.Before(status.Now)
 	}
 	confirmed := func() bool { return !slices.ContainsFunc(tr.present(), doubts) }
@@ -130,7 +130,7 @@ func (tr *trial) join(m *member) {
 	tr.start(m)
 	rig.Within(rig.Slow, func() bool {
 		var status console.Status
-		return m.AdminGet("/api/status", "", &status) == nil && status.Cluster.ID != ""
+		return m.CallAdmin("GET", "/api/status", &status) == nil && status.Cluster.ID != ""
 	})
 }
 
@@ -450,7 +450,7 @@ func (tr *trial) verifiedSnapshots() map[string]bool {
 // backupStatus returns what a member says about the backups.
 func (tr *trial) backupStatus() (status console.Backup) {
 	answer := struct{ Backup *console.Backup }{&status}
-	_ = tr.anyRunning().AdminGet("/api/status", "", &answer) // it may be down, and then promises nothing
+	_ = tr.anyRunning().CallAdmin("GET", "/api/status", &answer) // it may be down, and then promises nothing
 	return status
 }
 

@@ -49,7 +49,7 @@ func (tr *trial) witnesses(t *turn) (keys []string) {
 
 // inspect returns what each replica holds of a key. That repairs nothing.
 func (tr *trial) inspect(key string) (seen console.KeyInspection, err error) {
-	err = tr.anyRunning().AdminGet("/api/keys/inspect?key="+url.QueryEscape(key), "", &seen)
+	err = tr.anyRunning().CallAdmin("GET", "/api/keys/inspect?key="+url.QueryEscape(key), &seen)
 	return seen, err
 }
 

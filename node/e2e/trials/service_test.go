@@ -90,8 +90,8 @@ func (tr *trial) obliged() (members []*member) {
 	for _, m := range tr.undisturbed() {
 		var status console.Status
 		var ownership console.Ownership
-		if m.faulty.Load() || tr.isFull(m) || m.AdminGet("/api/status", "", &status) != nil ||
-			m.AdminGet("/api/ring/ownership", "", &ownership) != nil || ownership.Partitions == 0 {
+		if m.faulty.Load() || tr.isFull(m) || m.CallAdmin("GET", "/api/status", &status) != nil ||
+			m.CallAdmin("GET", "/api/ring/ownership", &ownership) != nil || ownership.Partitions == 0 {
 			continue
 		}
 		switch status.Lifecycle.State {
@@ -211,7 +211,7 @@ func (tr *trial) awaitDeath(id string) {
 	var known []string
 	unaware := func(m *member) bool {
 		var status console.Status
-		err := m.AdminGet("/api/status", "", &status)
+		err := m.CallAdmin("GET", "/api/status", &status)
 		for _, n := range status.Nodes {
 			if !slices.Contains(known, n.ID) {
 				known = append(known, n.ID)
