@@ -46,8 +46,8 @@ type Config struct {
 	Skew       time.Duration // clocks are off by up to this, and jump
 	// KeepsTime runs the timekeeper. Otherwise the components read the skewed clocks, as those of release 0.3.0 do.
 	KeepsTime bool
-	// AwaitsQuorums runs the survey without which a restarted node does not become ready.
-	AwaitsQuorums bool
+	// awaitsQuorums runs the survey without which a restarted node does not become ready.
+	awaitsQuorums bool
 	Mutant        Mutant
 	Timeout       time.Duration
 	// LongSyncs has half of the syncs of disks take long, and none take along what was staged after it began.

@@ -237,7 +237,7 @@ func TestRollingRestartMovesNothing(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		check(t, fmt.Sprint(nodes, " nodes"), func(seed uint64) error {
 			r := newRollout(seed, nodes, func(c *Config) {
-				c.AwaitsQuorums = true
+				c.awaitsQuorums = true
 				if nodes > 3 {
 					adjust(c, func(_ *incarnation, o *drain.Options) { o.Timeout = 0 })
 				}

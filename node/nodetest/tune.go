@@ -135,7 +135,7 @@ func (c *Cluster) runs(task string) bool {
 	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer":
 		return false // they need sockets, or watch what is not simulated
 	case "first quorums":
-		return c.AwaitsQuorums
+		return c.awaitsQuorums
 	case "clock":
 		return c.KeepsTime
 	case "repair", "handoff":
