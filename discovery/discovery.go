@@ -74,10 +74,7 @@ func parseOne(spec string, l lookup) (Finder, error) {
 	case "gce":
 		return parseGCE(rest)
 	case "file":
-		if rest == "" {
-			return nil, errors.New("names no file; use file:path, such as file:/etc/kai/seeds")
-		}
-		return file{rest, l}, nil
+		return parseFile(rest, l)
 	}
 	return nil, fmt.Errorf("unknown form; use one of: %s", Usage)
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -30,7 +29,7 @@ type file struct {
 
 // Peers returns the addresses on all valid lines, and an error that names the invalid ones. '#' starts a comment.
 func (f file) Peers(ctx context.Context) ([]Peer, error) {
-	r, err := f.open()
+	r, err := os.Open(f.path)
 	if err != nil {
 		return nil, fmt.Errorf("discovery: %w", err)
 	}
@@ -57,24 +56,26 @@ func (f file) Peers(ctx context.Context) ([]Peer, error) {
 	return peers, errors.Join(append(errs, err)...)
 }
 
-// open tries the literal path first, then the path without quotes and with ~ and %XX expanded.
-func (f file) open() (*os.File, error) {
-	r, err := os.Open(f.path)
-	if !errors.Is(err, fs.ErrNotExist) {
-		return r, err
+// parseFile removes quotes from a path, and expands a leading ~ or $HOME. Only a file:// URL has %XX escapes.
+func parseFile(path string, l lookup) (Finder, error) {
+	path = strings.Trim(path, quotes+",")
+	if escaped, isURL := strings.CutPrefix(path, "//"); isURL {
+		var err error
+		if path, err = url.PathUnescape(escaped); err != nil {
+			return nil, fmt.Errorf("%w; use file:PATH without //", err)
+		}
 	}
-	path := strings.Trim(strings.TrimPrefix(f.path, "//"), quotes+",")
-	if decoded, err := url.PathUnescape(path); err == nil {
-		path = decoded
+	if path == "" {
+		return nil, errors.New("names no file; use file:path, such as file:/etc/kai/seeds")
 	}
 	if first, rest, _ := strings.Cut(path, "/"); first == "~" || first == "$HOME" || first == "${HOME}" {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return nil, fmt.Errorf("cannot expand %s: %w", path, err)
+			return nil, fmt.Errorf("%w; use an absolute path", err)
 		}
 		path = filepath.Join(home, rest)
 	}
-	return os.Open(path)
+	return file{path, l}, nil
 }
 
 // scanLines is bufio.ScanLines, but also ends a line at a lone CR.

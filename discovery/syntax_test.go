@@ -57,7 +57,7 @@ func TestSeedFilePaths(t *testing.T) {
 	path := writeFile(t, "my seeds", "a\nb")
 	t.Setenv("HOME", filepath.Dir(path))
 	for _, spec := range []string{
-		path, "file:" + path, "file://" + path, `file:"` + path + `"`, "file:" + strings.ReplaceAll(path, " ", "%20"),
+		path, "file:" + path, "file://" + path, `file:"` + path + `"`, "file://" + strings.ReplaceAll(path, " ", "%20"),
 		"file:~/my seeds\r", "file:" + path + " static:a", "file:" + writeFile(t, "literal%20name", "a\nb"),
 	} {
 		findsAAndB(t, spec)

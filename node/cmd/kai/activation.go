@@ -7,34 +7,28 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"strconv"
 	"syscall"
+
+	"github.com/coreos/go-systemd/v22/activation"
 
 	"kai/node"
 	"kai/node/internal/base/unixsocket"
 	"kai/node/internal/host/config"
 )
 
-// firstPassedFile is the descriptor of the first socket that a supervisor passes; see sd_listen_fds(3).
-const firstPassedFile = 3
-
 const oneOfEach = "Kai takes one TCP socket and one Unix socket, for its clients; " +
 	"give the socket unit at most one ListenStream= of each kind"
 
 // passedSockets returns the client sockets that a supervisor has passed to this process. The caller keeps them open
 // until the process exits, so that they outlive a restart of the node.
-func passedSockets(environ map[string]string) (sockets []*os.File, err error) {
-	text := environ["LISTEN_FDS"]
-	if text == "" || text == "0" || environ["LISTEN_PID"] != strconv.Itoa(os.Getpid()) {
-		return nil, nil
-	}
-	count := map[string]int{"1": 1, "2": 2}[text]
-	if count == 0 {
-		return nil, fmt.Errorf("LISTEN_FDS=%s: %s", text, oneOfEach)
+func passedSockets() ([]*os.File, error) {
+	sockets := activation.Files(false)
+	if len(sockets) > 2 {
+		return nil, fmt.Errorf("LISTEN_FDS=%d: %s", len(sockets), oneOfEach)
 	}
 	kinds := map[bool]bool{}
-	for fd := firstPassedFile; fd < firstPassedFile+count; fd++ {
-		isUnix, err := checkListening(fd)
+	for _, socket := range sockets {
+		isUnix, err := checkListening(int(socket.Fd()))
 		if err != nil {
 			return nil, fmt.Errorf("LISTEN_FDS: a passed descriptor is not a listening stream socket (%w); "+
 				"use ListenStream= with a port or a path, and Accept=no", err)
@@ -43,8 +37,6 @@ func passedSockets(environ map[string]string) (sockets []*os.File, err error) {
 			return nil, errors.New("LISTEN_FDS: " + oneOfEach)
 		}
 		kinds[isUnix] = true
-		syscall.CloseOnExec(fd)
-		sockets = append(sockets, os.NewFile(uintptr(fd), "a client socket"))
 	}
 	return sockets, nil
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"kai/node"
+	"kai/node/internal/base/textfile"
 	"kai/node/internal/base/unixsocket"
 	"kai/node/internal/cli/datactl"
 	"kai/node/internal/security/secure"
@@ -171,7 +172,7 @@ func trustOnly(config *tls.Config, path string) error {
 	if err != nil {
 		return fmt.Errorf("KAI_TLS_CERT_FILE: %w; make it readable, or name the node with --server", err)
 	}
-	_, rest, _ := bytes.Cut(text, []byte("-----BEGIN CERTIFICATE-----"))
+	_, rest, _ := bytes.Cut(textfile.Decode(text), []byte("-----BEGIN CERTIFICATE-----"))
 	leaf, _ := pem.Decode(append([]byte("-----BEGIN CERTIFICATE-----"), rest...))
 	config.InsecureSkipVerify = true
 	config.VerifyConnection = func(state tls.ConnectionState) error {
@@ -189,7 +190,7 @@ func readCredential(source, path string) (user, password string, err error) {
 	if err != nil {
 		return "", "", fmt.Errorf("%s: cannot read the file: %w; check its path and permissions", source, errors.Unwrap(err))
 	}
-	if user, password, err = users.Credential(text); err != nil {
+	if user, password, err = users.Credential(textfile.Decode(text)); err != nil {
 		err = fmt.Errorf("%s %w", source, err)
 	}
 	return user, password, err

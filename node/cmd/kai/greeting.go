@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"kai/node"
 	"kai/node/console"
 	"kai/node/internal/base/unixsocket"
@@ -19,7 +21,7 @@ import (
 
 // howToTry returns commands that a newcomer can paste, followed by the lines in more.
 func howToTry(c node.Config, more string) string {
-	target := "-U " + shellWord(config.SocketPath(c.Listen))
+	target := "-U " + shellescape.Quote(config.SocketPath(c.Listen))
 	if addr := c.Listen.Dial(); !strings.HasPrefix(addr, unixsocket.Scheme) {
 		host, port, _ := net.SplitHostPort(addr) // a ListenAddr always splits
 		target = host + " " + port
@@ -35,13 +37,6 @@ Kai serves memcache clients on %s. Try, in another terminal:
 %s  stop:     Ctrl-C
 
 `, c.Listen, target, admin.URL(), admin.Addr, more)
-}
-
-func shellWord(text string) string {
-	if strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789/._-") == "" {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 // A node without peers or a bucket logs these warnings at every first start and at every stop. The greeting says the

@@ -62,12 +62,12 @@ Type=notify, the node reports its start once it is ready or has run for two seco
 		if err != nil {
 			return err
 		}
-		sockets, err := passedSockets(a.environ)
+		sockets, err := passedSockets()
 		if err != nil {
 			return failed{exitUsage, err}
 		}
-		if notify := a.environ["NOTIFY_SOCKET"]; notify != "" {
-			a.run = notifying(notify, a.run)
+		if a.environ["NOTIFY_SOCKET"] != "" {
+			a.run = notifying(a.run)
 		}
 		// With KAI_HIBERNATE, a signal does not cancel a restart: only a running node can save what its disk holds.
 		for cmd.Context().Err() == nil || err == nil || c.Hibernate {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kai/node/internal/base/textfile"
 	"kai/node/internal/security/users"
 )
 
@@ -128,9 +129,9 @@ func (a app) readPassword(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := io.ReadAll(io.LimitReader(stdin, 2*users.MaxCredential))
+	text, err := io.ReadAll(io.LimitReader(textfile.NewReader(stdin), 2*users.MaxCredential))
 	if err != nil {
 		return "", failed{exitFailure, fmt.Errorf("cannot read the password: %w", err)}
 	}
-	return strings.TrimPrefix(strings.TrimRight(string(text), "\r\n"), "\ufeff"), nil
+	return strings.TrimRight(string(text), "\r\n"), nil
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kai/node/durable"
+	"kai/node/internal/base/textfile"
 	"kai/node/internal/security/secure"
 )
 
@@ -106,7 +107,7 @@ func readForUpdate(path string) (text []byte, info fs.FileInfo, err error) {
 		return nil, nil, errors.New("it has other hard links, which would keep the old passwords; use symbolic links")
 	}
 	text, err = os.ReadFile(path)
-	return text, info, err
+	return textfile.Decode(text), info, err
 }
 
 // replaceFile renames a complete new file over path. old describes the existing file, and is nil if there is none.

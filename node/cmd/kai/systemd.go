@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
+
 	"kai/node"
 	"kai/node/internal/host/systemd"
 )
@@ -19,10 +21,10 @@ type runFunc = func(context.Context, node.Config, node.Options) error
 
 // notifying makes run report to systemd that the service has started: when the node is ready, or has run for
 // startGrace. An earlier exit, such as for an invalid setting, thus fails the start.
-func notifying(socket string, run runFunc) runFunc {
+func notifying(run runFunc) runFunc {
 	return func(ctx context.Context, c node.Config, o node.Options) error {
 		started := sync.OnceFunc(func() {
-			if err := systemd.NotifyStarted(socket); err != nil {
+			if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 				o.Logger.Warn("cannot report the start to systemd, which may stop the node; check NOTIFY_SOCKET",
 					"error", err)
 			}

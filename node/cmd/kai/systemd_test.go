@@ -59,6 +59,7 @@ func notifySocket(t *testing.T) (path string, started func(wait time.Duration) b
 func TestSystemdHearsOfTheStart(t *testing.T) {
 	const moment = 200 * time.Millisecond
 	path, started := notifySocket(t)
+	t.Setenv("NOTIFY_SOCKET", path)
 	kai := func(quorum string, run func(node.Options) error) {
 		command(t, map[string]string{"NOTIFY_SOCKET": path, "KAI_QUORUM": quorum},
 			func(_ context.Context, _ node.Config, o node.Options) error { return run(o) }, "node")

@@ -76,7 +76,7 @@ func TestSecretsAreCorrected(t *testing.T) {
 		correct(says("cannot open the file", "readable file"), secret+"_FILE="+t.TempDir()+"/absent", inFile),
 		correct(says("cannot read the file", "readable file"), secret+"_FILE="+t.TempDir(), inFile),
 		correct(says("the file is larger than"), secret+"_FILE="+file(t, strings.Repeat(key+"\n", 100)), inFile),
-		correct(says("not plain text"), secret+"_FILE="+file(t, "\xff\xfe"), inFile),
+		correct(says("not plain text"), secret+"_FILE="+file(t, "\xff\x00"), inFile),
 		correct(says("the file is empty"), secret+"_FILE="+file(t, "# nothing"), inFile),
 		correct(says("needs a credential"), "KAI_CLUSTER_TLS_MODE=send", generated, "KAI_CLUSTER_TLS_MODE="),
 

@@ -118,7 +118,7 @@ func TestSettingsAreCorrected(t *testing.T) {
 		correct(says("includes a trailing # comment"), "KAI_MOVES=4 # few", "KAI_MOVES=4"),
 		correct(says("variable that was not expanded"), "KAI_MOVES=$MOVES", "KAI_MOVES=4"),
 		correct(says("has a stray quote"), `KAI_MOVES="4`, "KAI_MOVES=4"),
-		correct(says("or create the path first", "remove it"), `KAI_DATA_DIR=`+dir+`/data"`, "KAI_DATA_DIR="+dir),
+		correct(says("is ambiguous", "remove it"), `KAI_DATA_DIR=`+dir+`/data"`, "KAI_DATA_DIR="+dir),
 		correct(slices.Concat(says("the home directory for"), says("use an absolute path")),
 			"KAI_DATA_DIR=~no-such-user/data", "KAI_DATA_DIR="+dir),
 

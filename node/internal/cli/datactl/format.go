@@ -8,8 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"kai/node/internal/base/textfile"
 )
 
 // Format is the format of a file of records.
@@ -73,7 +72,7 @@ func ReadFile(r io.Reader, yield func(line int64, r Record, bad error) error) (F
 
 // readText is ReadFile for a file that is not compressed.
 func readText(r io.Reader, yield func(line int64, r Record, bad error) error) (Format, error) {
-	text := bufio.NewReaderSize(transform.NewReader(r, unicode.BOMOverride(transform.Nop)), 64<<10)
+	text := bufio.NewReaderSize(textfile.NewReader(r), 64<<10)
 	head, err := text.Peek(headBytes)
 	if err != nil && err != io.EOF {
 		return JSONLines, err

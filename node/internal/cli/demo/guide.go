@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"al.essio.dev/pkg/shellescape"
 )
 
 // guide describes the running cluster and what to try.
@@ -34,14 +36,13 @@ func (c *cluster) guide() string {
   kill -9 %[6]d
 
 Ctrl-C stops the nodes and deletes their data.
-`, shellQuote(c.o.Program), first.client, second.client, first.admin, last.name, last.process.Process.Pid,
-		shellQuote(filepath.Join(c.dir, "bucket")))
+`, shellescape.Quote(c.o.Program), first.client, second.client, first.admin, last.name, last.process.Process.Pid,
+		shellescape.Quote(filepath.Join(c.dir, "bucket")))
 	return b.String()
 }
 
 var (
 	settingName = regexp.MustCompile(`^KAI_\w+$`)
-	plainWord   = regexp.MustCompile(`^[\w./+-]+$`)
 )
 
 // settings returns the names of Kai's variables in environ.
@@ -49,11 +50,4 @@ func settings(environ map[string]string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(environ)), func(name string) bool {
 		return !settingName.MatchString(name)
 	})
-}
-
-func shellQuote(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

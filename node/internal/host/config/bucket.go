@@ -58,7 +58,7 @@ func (l *loader) bucketURL(raw string) string {
 	value := Clean(raw)
 	if dir := strings.TrimPrefix(value, "file://"); localPath.MatchString(Clean(dir)) {
 		if literal, ok := strings.CutPrefix(raw, "file://"); ok && CheckBucketURL(raw) == nil {
-			dir = literal // an earlier release may have stored snapshots there
+			dir = literal // path rejects it if it holds snapshots and means another directory
 		}
 		dir = l.path("KAI_BACKUP_URL", dir, "", hasEntries)
 		if abs, err := filepath.Abs(dir); err == nil && !filepath.IsAbs(dir) {

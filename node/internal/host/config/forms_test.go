@@ -1,9 +1,12 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -88,18 +91,66 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-func TestDataDirIsLiteralOnlyIfItHoldsANode(t *testing.T) {
-	for literal, intended := range map[string]string{
-		`"d"`: "d", "'d'": "d", "d\r": "d", "d ": "d", " d": "d", `""`: "./data", "d # data": "d", `"d`: "d",
-		"~/d": "/home/example/d", "~": "/home/example", "\"${HOME}/d\"\r": "/home/example/d",
+// A node never starts empty because its path has come to mean another directory.
+func TestDataAtTheLiteralPathMustBeMoved(t *testing.T) {
+	home := filepath.Join(t.TempDir(), "home")
+	for literal, path := range map[string]string{
+		`"d"`: "d", "'d'": "d", "d\r": "d", "d ": "d", " d": "d", `""`: "./data",
+		"~/d": home + "/d", "~": home, "\"${HOME}/d\"\r": home + "/d",
 	} {
 		t.Chdir(t.TempDir())
-		write(t, "d/node.json", "{}")
-		for _, step := range []struct{ file, want string }{{"unrelated", intended}, {"node.json", literal}} {
-			write(t, filepath.Join(literal, step.file), "{}")
-			if c := load(t, "KAI_DATA_DIR", literal); c.DataDir != step.want || len(c.Warnings()) != 1 {
-				t.Errorf("%q with %s: %q, %v", literal, step.file, c.DataDir, c.Warnings())
+		environ := map[string]string{"KAI_DATA_DIR": literal, "HOME": home}
+		resolves := func() {
+			if c, err := Load(environ); err != nil || c.DataDir != path || len(c.Warnings()) != 1 {
+				t.Errorf("%q: %q, %v, %v", literal, c.DataDir, c.Warnings(), err)
 			}
+		}
+		if err := errors.Join(os.RemoveAll(home), os.MkdirAll(path, 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		write(t, filepath.Join(literal, "unrelated"), "")
+		resolves()
+
+		write(t, filepath.Join(literal, "node.json"), "{}")
+		_, err := Load(environ)
+		_, command, found := strings.Cut(fmt.Sprint(err), "move the data: ")
+		if !found {
+			t.Fatalf("%q holds a node: %v", literal, err)
+		}
+		if runtime.GOOS != "linux" { // mv lacks -T
+			continue
+		}
+		if out, err := exec.CommandContext(t.Context(), "sh", "-c", command).CombinedOutput(); err != nil {
+			t.Fatalf("%q: %v: %s", command, err, out)
+		}
+		if resolves(); !exists(filepath.Join(path, "node.json")) {
+			t.Errorf("%q has left %q empty", command, path)
+		}
+	}
+}
+
+func TestLiteralPathMayBeALinkToTheData(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, "d/node.json", "{}")
+	if err := os.Symlink("d", "d "); err != nil {
+		t.Fatal(err)
+	}
+	if got := load(t, "KAI_DATA_DIR", "d ").DataDir; got != "d" {
+		t.Errorf("%q", got)
+	}
+}
+
+func TestShellSyntaxInAPathIsRealOnlyIfItHoldsANode(t *testing.T) {
+	for _, literal := range []string{"d # data", `"d`, "$UNSET"} {
+		t.Chdir(t.TempDir())
+		write(t, "d/node.json", "{}")
+		write(t, filepath.Join(literal, "unrelated"), "")
+		if _, err := Load(map[string]string{"KAI_DATA_DIR": literal}); !strings.Contains(fmt.Sprint(err), "ambiguous") {
+			t.Errorf("%q beside a node's directory: %v", literal, err)
+		}
+		write(t, filepath.Join(literal, "node.json"), "{}")
+		if got := load(t, "KAI_DATA_DIR", literal).DataDir; got != literal {
+			t.Errorf("%q became %q", literal, got)
 		}
 	}
 }
@@ -113,11 +164,20 @@ func TestQuotedDataDirKeepsItsHashSign(t *testing.T) {
 	}
 }
 
-func TestBucketDirectoryInUseStaysLiteral(t *testing.T) {
+func TestBucketAtTheLiteralPathMustBeMoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "bucket ")
 	write(t, dir+"/clusters/kai", "")
-	if got := load(t, "KAI_BACKUP_URL", "file://"+dir).BackupURL; got != "file://"+dir {
-		t.Errorf("%q", got)
+	_, err := Load(map[string]string{"KAI_BACKUP_URL": "file://" + dir})
+	if !strings.Contains(fmt.Sprint(err), "move the data") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestSecretFileInUTF16(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "key")
+	write(t, path, "\xff\xfe"+strings.Join(strings.Split(testKey+"\r\n", ""), "\x00")+"\x00")
+	if got := load(t, "KAI_BACKUP_KEY_FILE", path).BackupKey.Bytes(); string(got) != testKeyBytes {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -6,36 +6,29 @@ import (
 	"os"
 	"os/user"
 	"strings"
+
+	"al.essio.dev/pkg/shellescape"
 )
 
-// path resolves a path that no shell has processed. Earlier releases took such a path literally, so the literal one
-// wins if it is in use. Otherwise the result is the path that was meant, or fallback if that is empty.
-func (l *loader) path(variable, literal, fallback string, inUse func(string) bool) string {
-	intended, err := l.expand(cmp.Or(Clean(literal), fallback))
-	cause, fix := syntaxHint(intended)
-	if cause != "" && (intended == literal || !inUse(intended)) {
-		// A comment or a lone quote can be part of a real name. Drop it only if that leads to existing data.
-		if bare := trim(strings.Trim(inlineComment.ReplaceAllString(intended, ""), quotes)); bare != "" {
-			if bare, err := l.expand(bare); err == nil && inUse(bare) {
-				intended, cause = bare, ""
-			}
-		}
-	}
-	switch {
-	case inUse(literal):
-		if intended != literal {
-			l.warn(variable, fmt.Sprintf("using the literal path %q, which already holds data, instead of %q",
-				literal, intended), "stop the node and move the data before you correct the setting")
-		}
-		return literal
+// path resolves a path that no shell has processed, or fallback if it is empty. holdsData reports whether a node would
+// use what it finds at a path.
+//
+// Some releases took the setting literally. If that left data in another place, the setting is rejected, because the
+// node would otherwise start empty.
+func (l *loader) path(variable, literal, fallback string, holdsData func(string) bool) string {
+	path, err := l.expand(cmp.Or(Clean(literal), fallback))
+	switch cause, fix := syntaxHint(path); {
 	case err != nil:
 		l.rejectWith(variable, err.Error(), "use an absolute path")
-	case cause != "" && !exists(intended):
-		l.rejectWith(variable, "is ambiguous: it "+cause, fix+", or create the path first if that is its real name")
-	case intended != literal:
-		l.warn(variable, fmt.Sprintf("using the path %q", intended), "set exactly that path to confirm")
+	case holdsData(literal) && !sameFile(literal, path):
+		l.rejectWith(variable, fmt.Sprintf("means %q, but there is data at the literal path %q", path, literal),
+			"stop the node, and move the data: "+shellescape.QuoteCommand([]string{"mv", "-T", "--", literal, path}))
+	case cause != "" && !holdsData(path): // a name like that is real only if it is in use
+		l.rejectWith(variable, "is ambiguous: it "+cause, fix)
+	case path != literal:
+		l.warn(variable, fmt.Sprintf("using the path %q", path), "set exactly that path to confirm")
 	}
-	return intended
+	return path
 }
 
 // pemPath resolves the path of a PEM file in place. It rejects, without showing it, PEM text that was set instead.
@@ -80,6 +73,12 @@ func (l *loader) home(name string) string {
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return a == b || errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 func hasEntries(dir string) bool {

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"kai/node/internal/base/textfile"
 )
 
 // Secret holds bytes that no format verb, logger or encoder shows.
@@ -116,7 +118,7 @@ func readKeys(path string, tokens bool) ([]string, error) {
 		return nil, fmt.Errorf("cannot open the file: %w", errors.Unwrap(err))
 	}
 	defer f.Close() //nolint:errcheck // read only
-	text, err := io.ReadAll(io.LimitReader(f, maxKeyFileBytes+1))
+	text, err := io.ReadAll(io.LimitReader(textfile.NewReader(f), maxKeyFileBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the file: %w", errors.Unwrap(err))
 	}
@@ -130,7 +132,7 @@ func parseKeys(text []byte, tokens bool) (keys []string, err error) {
 	case len(text) > maxKeyFileBytes:
 		return nil, fmt.Errorf("the file is larger than %d bytes", maxKeyFileBytes)
 	case !utf8.Valid(text):
-		return nil, errors.New("the file is binary or UTF-16, not plain text")
+		return nil, errors.New("the file is binary, not plain text")
 	}
 	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r == '\r' || r == '\n' }) {
 		if tokens {

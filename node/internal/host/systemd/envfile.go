@@ -1,5 +1,5 @@
-// Package systemd implements what Kai shares with systemd: the format of environment files, the notification that a
-// service has started, and priorities in the journal.
+// Package systemd implements what Kai shares with systemd: the format of environment files, and priorities in the
+// journal.
 package systemd
 
 import (

@@ -22,11 +22,11 @@ func parseKeyPair(contents [][]byte) (tls.Certificate, time.Time, error) {
 	if err != nil {
 		return tls.Certificate{}, time.Time{}, err
 	}
-	key := trimBOM(contents[1])
+	key := contents[1]
 	if bytes.Contains(key, []byte("ENCRYPTED")) {
 		return tls.Certificate{}, time.Time{}, errors.New("the private key has a passphrase; remove it with openssl pkey")
 	}
-	pair, err := tls.X509KeyPair(trimBOM(contents[0]), key)
+	pair, err := tls.X509KeyPair(contents[0], key)
 	if err != nil {
 		return pair, time.Time{}, fmt.Errorf("%w; use a PEM certificate chain, leaf first, and the leaf's key", err)
 	}
@@ -64,7 +64,7 @@ func WatchCertPool(ca File) (*Watched[*x509.CertPool], error) {
 
 // parseCertificates fails on a damaged certificate, which the standard library would skip.
 func parseCertificates(text []byte) (certs []*x509.Certificate, err error) {
-	for block, rest := pem.Decode(trimBOM(text)); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
@@ -82,5 +82,3 @@ func parseCertificates(text []byte) (certs []*x509.Certificate, err error) {
 	}
 	return certs, nil
 }
-
-func trimBOM(text []byte) []byte { return bytes.TrimPrefix(text, []byte("\ufeff")) }

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"kai/node/internal/base/textfile"
 )
 
 const (
@@ -155,7 +157,7 @@ func readFile(path string) ([]byte, error) {
 	case len(content) > MaxFileBytes:
 		return nil, fmt.Errorf("the file is larger than %d bytes; check its path", MaxFileBytes)
 	}
-	return content, nil
+	return textfile.Decode(content), nil
 }
 
 // Reloadable is a Watched of any type.
