@@ -39,7 +39,7 @@ type Previous struct {
 
 // update writes one layer of a partition.
 type update struct {
-	*taking
+	*snapshotRun
 	b *built
 	// inherited counts, for each leaf, the parent's records that are still current.
 	inherited []int64
@@ -48,9 +48,9 @@ type update struct {
 	written   keySet  // keys of the new layer; nil unless older layers are merged into it
 }
 
-func (t *taking) newUpdate(b *built) *update {
+func (t *snapshotRun) newUpdate(b *built) *update {
 	n := len(b.table.leaves)
-	u := &update{taking: t, b: b, inherited: make([]int64, n), added: make([]int64, n), removals: make([]int64, n)}
+	u := &update{snapshotRun: t, b: b, inherited: make([]int64, n), added: make([]int64, n), removals: make([]int64, n)}
 	for i, l := range b.table.leaves {
 		u.inherited[i] = l.records
 	}

@@ -35,7 +35,7 @@ func goneFrames(frames []frame, used []int64) (gone []bool) {
 const fewFrames = 16
 
 // inherit builds a partition from its parent and what has changed since. It returns the number of changed leaves.
-func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed int, err error) {
+func (t *snapshotRun) inherit(ctx context.Context, b *built, sums []uint64) (changed int, err error) {
 	rewrite := func(leaves []int) (int, error) { return len(leaves), t.gather(ctx, b, leaves) }
 	whole := func() (int, error) {
 		var leaves []int
@@ -77,7 +77,7 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 }
 
 // reusableFrame reports whether a frame of the parent's entry, and its locator, may be reused.
-func (t *taking) reusableFrame(ctx context.Context, e Entry, f frame) bool {
+func (t *snapshotRun) reusableFrame(ctx context.Context, e Entry, f frame) bool {
 	inPack := f.locator != nil && f.locator.in != nil
 	return t.reusable(ctx, e.pack(f.Pack)) && (!inPack || t.reusable(ctx, e.pack(f.locator.in.Pack)))
 }
@@ -90,7 +90,7 @@ func (b *built) keep(e Entry, old *table, h header) {
 }
 
 // inheritLeaves takes over the leaves that have not changed and lie in frames that stay, and returns the others.
-func (t *taking) inheritLeaves(
+func (t *snapshotRun) inheritLeaves(
 	ctx context.Context, b *built, e Entry, tables opened, sums []uint64, recounted bool,
 ) (changed []int) {
 	old, h := tables.last(), tables[len(tables)-1].header
@@ -144,7 +144,7 @@ func (t *taking) inheritLeaves(
 
 // recount scans a partition whose parent table has no counts, which avoids uploading it again. It returns the sums
 // of the records that it counted, so a count is only ever attached to an identical leaf. On error it returns before.
-func (t *taking) recount(ctx context.Context, p int, before []uint64) (sums []uint64, others []int64, err error) {
+func (t *snapshotRun) recount(ctx context.Context, p int, before []uint64) (sums []uint64, others []int64, err error) {
 	sums, others = make([]uint64, len(before)), make([]int64, len(before))
 	leaves := make([]int, len(before))
 	for i := range leaves {

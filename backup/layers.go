@@ -14,7 +14,7 @@ const maxLayers = 16
 // bounds returns how many layers a partition may have, and how many stored bytes for each live one. They vary with
 // the partition, so that a steady rate of change does not make one snapshot rewrite all of them. An urgent snapshot
 // postpones such work until they are exceeded twofold.
-func (t *taking) bounds(p int) (layers int, amplification float64) {
+func (t *snapshotRun) bounds(p int) (layers int, amplification float64) {
 	layers, amplification = maxLayers-p%7, 2-float64(p%32)/128
 	if t.o.Urgent || t.begin.Urgent {
 		return 2 * layers, 2 * amplification
@@ -55,7 +55,7 @@ func (t *table) layerSizes() map[int]int64 {
 
 // addLayer builds a partition from the parent's table and a new layer with the records that have changed. It returns
 // the number of changed leaves, or ok=false, with b untouched, if the partition should be written whole instead.
-func (t *taking) addLayer(
+func (t *snapshotRun) addLayer(
 	ctx context.Context, b *built, e Entry, tables opened, sums []uint64,
 ) (changed int, ok bool, err error) {
 	old, h := tables.last(), tables[len(tables)-1].header

@@ -30,7 +30,7 @@ type draftLocator struct {
 }
 
 // locate enters a row, which is about to be appended to the open frame, in that frame's locator.
-func (t *taking) locate(b *built, leaf int, row []byte) {
+func (t *snapshotRun) locate(b *built, leaf int, row []byte) {
 	d, start := t.open.division, 0
 	if len(d.cuts) > 0 {
 		start = d.cuts[len(d.cuts)-1]
@@ -47,13 +47,13 @@ func (t *taking) locate(b *built, leaf int, row []byte) {
 
 // storeLocators gives the new frames of a partition their locators. Only a frame that is too small to be divided may
 // still be open.
-func (t *taking) storeLocators(ctx context.Context, b *built) error {
+func (t *snapshotRun) storeLocators(ctx context.Context, b *built) error {
 	drafts, frames := b.locators, b.table.frames[len(b.table.frames)-len(b.locators):]
 	b.locators = nil
 	encoded, size := make([][]byte, len(drafts)), 0
 	for i, d := range drafts {
 		if len(d.division.cuts) > 0 {
-			if err := t.pack.settle(ctx, 0); err != nil {
+			if err := t.pack.collectFrames(ctx, 0); err != nil {
 				return err
 			}
 			d.blocks, d.nonce = d.division.blocks, d.division.nonce
@@ -95,7 +95,7 @@ type pendingFrame struct {
 	ref *Ref
 }
 
-func (t *taking) writeLocators(ctx context.Context) error {
+func (t *snapshotRun) writeLocators(ctx context.Context) error {
 	frames := t.locators.frames
 	t.locators = pendingLocators{}
 	for _, f := range frames {

@@ -12,7 +12,7 @@ import (
 
 // complete writes the manifest, or reads the one that another node wrote first. If packs were lost since the
 // parts were written, it discards the affected entries instead and leaves t.done.Manifest nil.
-func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
+func (t *snapshotRun) complete(ctx context.Context, covered map[int]Entry) error {
 	ctx, span := otel.Tracer("kai").Start(ctx, "snapshot.manifest")
 	defer span.End()
 	m := &Manifest{Begin: t.begin, Completed: t.clusterTime()}
@@ -36,7 +36,7 @@ func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
 		t.o.Logger.Warn("packs were lost or damaged during the snapshot; uploading their records again",
 			"snapshot", m.Snapshot, "packs", len(lost))
 		maps.Copy(t.lost, lost)
-		t.there = nil
+		t.uploaded = nil
 		select { // a bucket that loses everything must not cause a busy loop
 		case <-ctx.Done():
 		case <-time.After(t.o.Look):
@@ -52,7 +52,7 @@ func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
 	return err
 }
 
-func (t *taking) putManifest(ctx context.Context, m Manifest, fresh bool) (err error) {
+func (t *snapshotRun) putManifest(ctx context.Context, m Manifest, fresh bool) (err error) {
 	var content []byte
 	if content, m.signature, err = t.o.Bucket.Key.sign(manifestKey(m.Snapshot), m); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (t *taking) putManifest(ctx context.Context, m Manifest, fresh bool) (err e
 
 // countersign signs a manifest that an older node of a mixed cluster completed. If that node was downgraded
 // during the snapshot, the manifest may refer to frames that readers accept only with a signature.
-func (t *taking) countersign(ctx context.Context) {
+func (t *snapshotRun) countersign(ctx context.Context) {
 	b, m := t.o.Bucket, t.done.Manifest
 	if b.Key == nil || t.requiresSignatures() || b.Signed(m) || m.Key != b.Key.ID() || m.Cluster != t.o.Cluster {
 		return

@@ -24,7 +24,7 @@ type Origin struct {
 }
 
 // openOrigin returns the origin's manifest, or nil if its packs cannot be reused.
-func (t *taking) openOrigin(ctx context.Context) (*Manifest, error) {
+func (t *snapshotRun) openOrigin(ctx context.Context) (*Manifest, error) {
 	o := t.o
 	m, err := Open(ctx, o.Bucket, o.Origin.Snapshot)
 	switch {
@@ -49,7 +49,7 @@ func (t *taking) openOrigin(ctx context.Context) (*Manifest, error) {
 
 // readSuspects reads the origin's packs that m reuses, if a load has met damage by now. A node may load a partition
 // after this snapshot began, but it does so before it uploads that partition. Damaged packs are marked.
-func (t *taking) readSuspects(ctx context.Context, m *Manifest) error {
+func (t *snapshotRun) readSuspects(ctx context.Context, m *Manifest) error {
 	if !t.fromOrigin {
 		return nil
 	}
@@ -97,7 +97,7 @@ func DamageNoted(ctx context.Context, b *Bucket, snapshot string) (bool, error) 
 }
 
 // inheritedLayers returns Entry.Inherited for a partition that takes over old from its parent's entry e.
-func (t *taking) inheritedLayers(e Entry, old *table) (layers int) {
+func (t *snapshotRun) inheritedLayers(e Entry, old *table) (layers int) {
 	if !t.fromOrigin {
 		return e.Inherited
 	}
@@ -108,7 +108,7 @@ func (t *taking) inheritedLayers(e Entry, old *table) (layers int) {
 }
 
 // sumsComparable reports whether equal sums of a partition's leaves here and in the parent mean equal records.
-func (t *taking) sumsComparable(p int) bool {
+func (t *snapshotRun) sumsComparable(p int) bool {
 	return !t.fromOrigin || t.o.Origin.SumsComparable != nil && t.o.Origin.SumsComparable(p)
 }
 

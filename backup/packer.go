@@ -13,47 +13,58 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// packer gathers frames into packs, in the order in which they come. It compresses frames and writes packs in the
-// background. It is not safe for concurrent use.
+const (
+	// maxEncoding and maxEncodingBytes bound the frames that wait for compression. The queue lets the caller read
+	// records while earlier ones are compressed.
+	maxEncoding      = 32
+	maxEncodingBytes = 8 << 20
+	// maxUploads bounds the packs that are uploaded at once. Each takes two requests in sequence.
+	maxUploads = 4
+	// workSlice is how many bytes are read or compressed between two calls of Options.GiveWay. A larger slice would
+	// occupy a processor for longer than a get takes, which delays clients on a machine with one or two.
+	workSlice = 32 << 10
+)
+
+// These pools pass buffers from one packer to the next. Allocating them anew would dominate a small snapshot.
+var (
+	frameBuffers = sync.Pool{New: func() any { b := make([]byte, 0, recordFrameSize); return &b }}
+	packBuffers  = sync.Pool{New: func() any { b := make([]byte, 0, packSize+frameSize); return &b }}
+)
+
+// packer turns frames into packs, which are the bucket's objects. A frame passes three stages, in the order in which it
+// was added:
+//
+//  1. A goroutine compresses and encrypts it (encoding).
+//  2. It is appended to the open pack. That fills in its Ref, except for the pack's ID.
+//  3. The full pack is uploaded in the background (uploads). Its ID is the hash of its content, so it is known before
+//     the upload ends. A Ref must not be published until then.
+//
+// A packer is not safe for concurrent use.
 type packer struct {
-	bucket  *Bucket
-	tag     string                           // makes each pack another: prune may be deleting one with the same records
-	giveWay func(ctx context.Context, n int) // see Options.GiveWay; nil: none
-	number  int
-	zips    chan *zstd.Encoder
-	jobs    []*job // the oldest first
-	queued  int    // raw bytes of jobs
-	spare   [][]byte
-	buf     []byte
-	open    []*Ref           // in buf
-	sizes   map[PackID]int64 // of those that refs name
-	bytes   int64            // written, in all
-	sent    []*pack          // being written, the oldest first
-	failed  error            // of a pack that was not written: for good
-	// recent holds the sizes of the last frames of records, from which their compression is estimated.
+	bucket *Bucket
+	// tag is written into each pack. Without it, a pack could get the ID of an identical one that a prune is deleting.
+	tag      string
+	giveWay  func(ctx context.Context, n int) // Options.GiveWay; may be nil
+	encoders chan *zstd.Encoder
+	spare    [][]byte // buffers of frames that have reached a pack
+
+	encoding      []*encodeJob // the oldest first
+	encodingBytes int          // their size before compression
+	// recent holds decaying sums of the sizes of record frames, from which rawFor estimates their compression.
 	recent struct{ raw, stored int }
+
+	open      []byte // the pack that is being filled
+	openRefs  []*Ref // of its frames
+	packCount int    // including the open one
+
+	uploads []*packUpload    // the oldest first
+	sizes   map[PackID]int64 // of the packs whose IDs are in Refs
+	bytes   int64            // of all finished uploads
+	failed  error            // of the first upload that failed; the packer is then unusable
 }
 
-// pack is one that is being written, until done is closed.
-type pack struct {
-	size int64
-	refs []*Ref      // into it; nil: they have been told its name
-	name chan PackID // comes first, since it takes no disk
-	done chan struct{}
-	err  error
-}
-
-// packsInFlight bounds the packs that a packer writes at once. Each takes two requests in sequence.
-const packsInFlight = 4
-
-// ahead is how many frames may wait for their compression, so that it goes on while records are read, and the other way round.
-const ahead = 32
-
-// aheadBytes bounds those frames if records are large.
-const aheadBytes = 8 << 20
-
-// job is a frame that is being compressed, until done is closed.
-type job struct {
+// encodeJob is a frame that is being compressed and encrypted, until done is closed.
+type encodeJob struct {
 	ref        *Ref
 	division   *division // nil unless the frame has records
 	raw, frame []byte
@@ -61,23 +72,28 @@ type job struct {
 	done       chan struct{}
 }
 
-// stretch is how many bytes are read or compressed at a stretch. More would take the processor for longer than a get does: on a machine of one or two, nobody even
-// looks meanwhile whether there are requests.
-const stretch = 32 << 10
+// packUpload is a pack that is being uploaded, until done is closed.
+type packUpload struct {
+	size int64
+	id   chan PackID // receives the ID before the upload begins
+	refs []*Ref      // of its frames; nil once they have the ID
+	done chan struct{}
+	err  error
+}
 
 func newPacker(b *Bucket, giveWay func(context.Context, int), tag string) (*packer, error) {
-	w := &packer{bucket: b, giveWay: giveWay, tag: tag, zips: make(chan *zstd.Encoder, max(1, runtime.GOMAXPROCS(0)/2)), sizes: map[PackID]int64{}} // clients want the other processors
-	for range cap(w.zips) {
-		zip, err := zstd.NewWriter(nil,
-			zstd.WithEncoderConcurrency(1), // Write works itself
+	encoders := make(chan *zstd.Encoder, max(1, runtime.GOMAXPROCS(0)/2)) // the other processors are for clients
+	for range cap(encoders) {
+		encoder, err := zstd.NewWriter(nil,
+			zstd.WithEncoderConcurrency(1), // Write compresses in the calling goroutine, so that giveWay can pace it
 			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(frameSize),
-			zstd.WithEncoderCRC(false)) // frames have sums
+			zstd.WithEncoderCRC(false)) // each Ref has a checksum
 		if err != nil {
 			return nil, err
 		}
-		w.zips <- zip
+		encoders <- encoder
 	}
-	return w, nil
+	return &packer{bucket: b, giveWay: giveWay, tag: tag, encoders: encoders, sizes: map[PackID]int64{}}, nil
 }
 
 // buffer returns an empty buffer for a frame, reusing an earlier one if it can.
@@ -90,22 +106,23 @@ func (w *packer) buffer() []byte {
 	return (*frameBuffers.Get().(*[]byte))[:0]
 }
 
-// add compresses raw, which is the packer's from then on, into a frame. ref is filled in, at the latest by flush.
+// add takes ownership of raw, and makes a frame of it. ref is complete after the next startUploads at the latest.
 func (w *packer) add(ctx context.Context, h header, raw []byte, ref *Ref) error {
 	return w.addRecords(ctx, h, raw, nil, ref)
 }
 
-// addRecords is add for a frame that may be divided. d is filled in with ref's offset, at the latest by settle.
+// addRecords is add for a frame of records, which d may divide into blocks. d is complete when ref has its offset.
 func (w *packer) addRecords(ctx context.Context, h header, raw []byte, d *division, ref *Ref) error {
-	j := &job{ref: ref, division: d, raw: raw, frame: h.appendTo(w.buffer()), done: make(chan struct{})}
-	w.jobs = append(w.jobs, j)
+	j := &encodeJob{ref: ref, division: d, raw: raw, frame: h.appendTo(w.buffer()), done: make(chan struct{})}
+	w.encoding = append(w.encoding, j)
 	go w.encode(ctx, j)
-	w.queued += len(raw)
-	return w.settle(ctx, ahead)
+	w.encodingBytes += len(raw)
+	return w.collectFrames(ctx, maxEncoding)
 }
 
-// encode compresses each block of a frame by itself. A reader of the whole frame decompresses them as one stream.
-func (w *packer) encode(ctx context.Context, j *job) {
+// encode compresses and encrypts a frame. Each block is compressed separately, so that a lookup can read just one. A
+// reader of the whole frame decompresses them as one stream.
+func (w *packer) encode(ctx context.Context, j *encodeJob) {
 	defer close(j.done)
 	var blocks []block
 	if j.division == nil || len(j.division.cuts) == 0 {
@@ -120,7 +137,7 @@ func (w *packer) encode(ctx context.Context, j *job) {
 		}
 	}
 	var nonce []byte
-	var shift int64
+	var shift int64 // by which encryption moves the blocks
 	if key := w.bucket.Key; key != nil {
 		j.frame = key.encrypt(nil, j.frame)
 		nonce, shift = j.frame[len(sealedMagic):sealedHead], sealedHead
@@ -136,7 +153,7 @@ func (w *packer) encode(ctx context.Context, j *job) {
 	}
 }
 
-// rawFor estimates how many bytes of records compress to a size.
+// rawFor estimates how many bytes of records compress to the given size.
 func (w *packer) rawFor(stored int) int {
 	if w.recent.stored == 0 {
 		return stored
@@ -146,47 +163,48 @@ func (w *packer) rawFor(stored int) int {
 
 // compress appends raw, compressed, to frame.
 func (w *packer) compress(ctx context.Context, raw, frame []byte) []byte {
-	zip := <-w.zips
-	defer func() { w.zips <- zip }()
+	encoder := <-w.encoders
+	defer func() { w.encoders <- encoder }()
 	out := bytes.NewBuffer(frame)
-	zip.ResetContentSize(out, int64(len(raw)))
+	encoder.ResetContentSize(out, int64(len(raw)))
 	for len(raw) > 0 {
-		n := min(stretch, len(raw))
+		n := min(workSlice, len(raw))
 		if w.giveWay != nil {
 			w.giveWay(ctx, n)
 		}
-		_, _ = zip.Write(raw[:n]) // into memory
+		_, _ = encoder.Write(raw[:n]) // a bytes.Buffer returns no error
 		raw = raw[n:]
 	}
-	_ = zip.Close()
+	_ = encoder.Close()
 	return out.Bytes()
 }
 
-// settle puts frames into the pack until no more than left are being compressed.
-func (w *packer) settle(ctx context.Context, left int) error {
-	for len(w.jobs) > left || len(w.jobs) > 1 && w.queued > aheadBytes {
-		j := w.jobs[0]
+// collectFrames appends the oldest frames to the open pack, until at most left are still being encoded and their bytes
+// are within the limit. It uploads each pack that becomes full.
+func (w *packer) collectFrames(ctx context.Context, left int) error {
+	for len(w.encoding) > left || len(w.encoding) > 1 && w.encodingBytes > maxEncodingBytes {
+		j := w.encoding[0]
 		<-j.done
-		if len(w.open) > 0 && len(w.buf)+len(j.frame) > packSize {
-			if err := w.write(ctx); err != nil {
+		if len(w.openRefs) > 0 && len(w.open)+len(j.frame) > packSize {
+			if err := w.uploadOpenPack(ctx); err != nil {
 				return err
 			}
 		}
-		if len(w.open) == 0 {
-			w.number++
-			if w.buf == nil {
-				w.buf = *packs.Get().(*[]byte)
+		if len(w.openRefs) == 0 {
+			w.packCount++
+			if w.open == nil {
+				w.open = *packBuffers.Get().(*[]byte)
 			}
-			w.buf = fmt.Appendf(w.buf[:0], "kai pack %d %s %d\n", Format, w.tag, w.number)
+			w.open = fmt.Appendf(w.open[:0], "kai pack %d %s %d\n", Format, w.tag, w.packCount)
 		}
-		*j.ref = Ref{Offset: int64(len(w.buf)), Length: int64(len(j.frame)), Raw: int64(len(j.raw)), Sum: j.sum}
-		w.buf, w.open = append(w.buf, j.frame...), append(w.open, j.ref)
-		w.jobs, w.queued = w.jobs[1:], w.queued-len(j.raw)
+		*j.ref = Ref{Offset: int64(len(w.open)), Length: int64(len(j.frame)), Raw: int64(len(j.raw)), Sum: j.sum}
+		w.open, w.openRefs = append(w.open, j.frame...), append(w.openRefs, j.ref)
+		w.encoding, w.encodingBytes = w.encoding[1:], w.encodingBytes-len(j.raw)
 		if r := &w.recent; j.division != nil {
 			r.raw, r.stored = r.raw-r.raw/16+len(j.raw), r.stored-r.stored/16+len(j.frame)
 		}
 		for _, b := range [][]byte{j.raw, j.frame} {
-			if cap(b) <= 2*recordFrameSize && len(w.spare) < 2*ahead {
+			if cap(b) <= 2*recordFrameSize && len(w.spare) < 2*maxEncoding {
 				w.spare = append(w.spare, b)
 			}
 		}
@@ -194,35 +212,35 @@ func (w *packer) settle(ctx context.Context, left int) error {
 	return nil
 }
 
-// flush writes all that was added, and returns when it is written.
+// flush uploads all frames that were added, and waits for that.
 func (w *packer) flush(ctx context.Context) error {
-	if err := w.begin(ctx); err != nil {
+	if err := w.startUploads(ctx); err != nil {
 		return err
 	}
-	return w.await(0)
+	return w.awaitUploads(0)
 }
 
-// begin begins to write all that was added, and fills in the refs: they hold once their packs are done.
-func (w *packer) begin(ctx context.Context) error {
-	if err := w.settle(ctx, 0); err != nil {
+// startUploads begins to upload all frames that were added, and completes their Refs.
+func (w *packer) startUploads(ctx context.Context) error {
+	if err := w.collectFrames(ctx, 0); err != nil {
 		return err
 	}
-	if len(w.open) > 0 {
-		if err := w.write(ctx); err != nil {
+	if len(w.openRefs) > 0 {
+		if err := w.uploadOpenPack(ctx); err != nil {
 			return err
 		}
 	}
-	for _, p := range w.sent {
-		w.name(p)
+	for _, p := range w.uploads {
+		w.fillInID(p)
 	}
 	return nil
 }
 
 // close discards what was not flushed, and releases the packer's buffers.
 func (w *packer) close() {
-	_ = w.await(0) // the caller has flushed, or has another error
-	if buf := w.buf; buf != nil {
-		packs.Put(&buf)
+	_ = w.awaitUploads(0) // the caller has flushed, or has another error
+	if buf := w.open; buf != nil {
+		packBuffers.Put(&buf)
 	}
 	for _, b := range w.spare {
 		frameBuffers.Put(&b)
@@ -230,30 +248,24 @@ func (w *packer) close() {
 	w.spare = nil
 }
 
-// frameBuffers passes buffers from one packer to the next. Allocating them anew would dominate a small snapshot.
-var frameBuffers = sync.Pool{New: func() any { b := make([]byte, 0, recordFrameSize); return &b }}
-
-// packs are buffers for packs.
-var packs = sync.Pool{New: func() any { b := make([]byte, 0, packSize+frameSize); return &b }}
-
-// write begins to write the open pack, which is not empty, once there is room for it.
-func (w *packer) write(ctx context.Context) error {
-	others := packsInFlight - 1
+// uploadOpenPack waits for a free upload, and begins that of the open pack, which must not be empty.
+func (w *packer) uploadOpenPack(ctx context.Context) error {
+	others := maxUploads - 1
 	if w.bucket.Up != nil { // more packs would only queue at the limit, and delay a node that leaves
 		others = 0
 	}
-	if err := w.await(others); err != nil {
+	if err := w.awaitUploads(others); err != nil {
 		return err
 	}
-	content := w.buf
-	p := &pack{size: int64(len(content)), refs: w.open, name: make(chan PackID, 1), done: make(chan struct{})}
-	w.sent, w.buf, w.open = append(w.sent, p), nil, nil
+	content := w.open
+	p := &packUpload{size: int64(len(content)), refs: w.openRefs, id: make(chan PackID, 1), done: make(chan struct{})}
+	w.uploads, w.open, w.openRefs = append(w.uploads, p), nil, nil
 	go func() {
 		defer close(p.done)
 		id := PackID(sha256.Sum256(content))
-		p.name <- id
+		p.id <- id
 		if p.err = w.store(ctx, id, content); p.err == nil {
-			packs.Put(&content)
+			packBuffers.Put(&content)
 		}
 	}()
 	return nil
@@ -271,24 +283,24 @@ func (w *packer) store(ctx context.Context, id PackID, content []byte) error {
 	return nil
 }
 
-// name fills in the refs into p.
-func (w *packer) name(p *pack) {
+// fillInID waits for the pack's ID, and writes it into the Refs of its frames.
+func (w *packer) fillInID(p *packUpload) {
 	if p.refs == nil {
 		return
 	}
-	id := <-p.name
+	id := <-p.id
 	for _, ref := range p.refs {
 		ref.Pack = id
 	}
 	p.refs, w.sizes[id] = nil, p.size
 }
 
-// await waits until at most left packs are being written, and collects those that are done. After an error everything
-// else fails too, because there are refs into a pack that does not exist.
-func (w *packer) await(left int) error {
-	for len(w.sent) > 0 {
-		p := w.sent[0]
-		if len(w.sent) > left {
+// awaitUploads waits until at most left uploads are running, and removes the finished ones from the queue. Once an
+// upload has failed it always returns that error, because Refs may point into the missing pack.
+func (w *packer) awaitUploads(left int) error {
+	for len(w.uploads) > 0 {
+		p := w.uploads[0]
+		if len(w.uploads) > left {
 			<-p.done
 		}
 		select {
@@ -296,15 +308,15 @@ func (w *packer) await(left int) error {
 		default:
 			return w.failed
 		}
-		if w.sent, w.failed = w.sent[1:], cmp.Or(w.failed, p.err); w.failed == nil {
-			w.name(p)
+		if w.uploads, w.failed = w.uploads[1:], cmp.Or(w.failed, p.err); w.failed == nil {
+			w.fillInID(p)
 			w.bytes += p.size
 		}
 	}
 	return w.failed
 }
 
-// named returns the packs that refs name although they may not be written yet.
-func (w *packer) named() []*pack {
-	return slices.DeleteFunc(slices.Clone(w.sent), func(p *pack) bool { return p.refs != nil })
+// referencedUploads returns the uploads whose IDs are in Refs already. Those Refs may be published when they are done.
+func (w *packer) referencedUploads() []*packUpload {
+	return slices.DeleteFunc(slices.Clone(w.uploads), func(p *packUpload) bool { return p.refs != nil })
 }

@@ -13,12 +13,12 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// partitionCost is what a partition is counted as by GiveWay, whatever it holds: its sums are read and compared with other nodes', and its tables are read, and
-// one is written. That takes about as long as so many bytes do.
+// partitionCost is what Options.GiveWay is charged for a partition, whatever it holds. Comparing its sums with those of
+// other nodes, and reading and writing its tables, take about as long as that many bytes of records.
 const partitionCost = 64 << 10
 
 // upload builds the table of a partition, out of the parent's frames and new ones for what has changed.
-func (t *taking) upload(ctx context.Context, p int) (err error) {
+func (t *snapshotRun) upload(ctx context.Context, p int) (err error) {
 	ctx, span := otel.Tracer("kai").Start(ctx, "snapshot.partition", trace.WithAttributes(attribute.Int("kai.partition", p)))
 	defer func() {
 		if err != nil {
@@ -75,7 +75,7 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 }
 
 // build starts over, without that pack, whenever a pack of the parent turns out to be unreadable.
-func (t *taking) build(ctx context.Context, p int, sums []uint64) (b *built, changed int, err error) {
+func (t *snapshotRun) build(ctx context.Context, p int, sums []uint64) (b *built, changed int, err error) {
 	for {
 		b = &built{entry: Entry{Partition: p}, table: table{leaves: make([]leaf, t.o.Leaves)}}
 		if t.o.IsUserRecord != nil {
@@ -89,12 +89,12 @@ func (t *taking) build(ctx context.Context, p int, sums []uint64) (b *built, cha
 	}
 }
 
-// gathered bounds, but for what comes before a pause, the bytes of records that are held at once. They are written leaf by leaf, so that a leaf
-// of a large partition is in few pieces.
+// gathered bounds the bytes of records that are held at once, apart from those since the last pause of the source.
+// Holding many lets them be written leaf by leaf, so that a leaf of a large partition has few pieces.
 const gathered = 16 << 20
 
-// gathering is records that wait to be put into frames: as they came, and where each is. Kept in a buffer for each leaf, they would cost more:
-// each would be written somewhere else, and its length be looked up again.
+// gathering holds records in the order of their arrival until they are put into frames. One buffer with an index is
+// cheaper than a buffer for each leaf, whose writes would be scattered.
 type gathering struct {
 	raw     []byte
 	records []place
@@ -111,7 +111,7 @@ func (g *gathering) add(r Record) {
 	g.records = append(g.records, place{int32(r.Leaf), int32(offset), int32(len(g.raw) - offset)})
 }
 
-// byLeaf returns the records in the order of leaves, those of each in the order in which they came. It is good until the next add.
+// byLeaf returns the records sorted by leaf, and within a leaf by arrival. The result is valid until the next add.
 func (g *gathering) byLeaf(leaves int) []place {
 	if len(g.counts) < leaves {
 		g.counts = make([]int, leaves)
@@ -140,7 +140,7 @@ func (g *gathering) reset() {
 }
 
 // gather reads the records of leaves, and adds frames of them.
-func (t *taking) gather(ctx context.Context, b *built, leaves []int) error {
+func (t *snapshotRun) gather(ctx context.Context, b *built, leaves []int) error {
 	if len(leaves) == 0 {
 		return nil
 	}
@@ -167,7 +167,7 @@ func (t *taking) gather(ctx context.Context, b *built, leaves []int) error {
 }
 
 // spill writes the held records if they have reached their bound.
-func (t *taking) spill(ctx context.Context, b *built) error {
+func (t *snapshotRun) spill(ctx context.Context, b *built) error {
 	if len(t.held.raw) < cmp.Or(t.o.GatherBytes, gathered) {
 		return nil
 	}
@@ -175,7 +175,7 @@ func (t *taking) spill(ctx context.Context, b *built) error {
 }
 
 // endPartition writes the held records, and leaves their last frame open only if it is small.
-func (t *taking) endPartition(ctx context.Context, b *built) error {
+func (t *snapshotRun) endPartition(ctx context.Context, b *built) error {
 	small := leafFrameSize
 	if b.layer > 0 {
 		small = sharedLayerSize
@@ -194,7 +194,7 @@ func (t *taking) endPartition(ctx context.Context, b *built) error {
 }
 
 // writeHeld moves the held records into frames and enters them in b's table.
-func (t *taking) writeHeld(ctx context.Context, b *built) error {
+func (t *snapshotRun) writeHeld(ctx context.Context, b *built) error {
 	of := int32(-1) // the leaf of the piece that grows; -1: none
 	for _, r := range t.held.byLeaf(t.o.Leaves) {
 		full := len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > recordFrameSize
@@ -227,10 +227,10 @@ func (t *taking) writeHeld(ctx context.Context, b *built) error {
 }
 
 // scanned charges a record that was read from the source to Options.GiveWay.
-func (t *taking) scanned(ctx context.Context, r Record) { t.charge(ctx, len(r.Key)+len(r.Value)) }
+func (t *snapshotRun) scanned(ctx context.Context, r Record) { t.charge(ctx, len(r.Key)+len(r.Value)) }
 
-func (t *taking) charge(ctx context.Context, bytes int) {
-	if t.read += bytes; t.read >= stretch && t.o.GiveWay != nil {
+func (t *snapshotRun) charge(ctx context.Context, bytes int) {
+	if t.read += bytes; t.read >= workSlice && t.o.GiveWay != nil {
 		t.o.GiveWay(ctx, t.read)
 		t.read = 0
 	}
@@ -241,7 +241,7 @@ func (t *taking) charge(ctx context.Context, bytes int) {
 const sharedLayerSize = 4 << 10
 
 // endFrame hands the open frame to the packer, if there is one.
-func (t *taking) endFrame(ctx context.Context) error {
+func (t *snapshotRun) endFrame(ctx context.Context) error {
 	raw, ref := t.open.raw, t.open.ref
 	if t.open.raw, t.open.ref = nil, nil; raw == nil {
 		return nil
@@ -249,8 +249,8 @@ func (t *taking) endFrame(ctx context.Context) error {
 	return t.pack.addRecords(ctx, header{signedOnly: t.strict}, raw, t.open.division, ref)
 }
 
-// settle enters where the new frames lie, whose packs have names by now.
-func (b *built) settle(sizes map[PackID]int64) {
+// resolveFrames copies the Refs of the new frames into the table. Their packs must have IDs by now.
+func (b *built) resolveFrames(sizes map[PackID]int64) {
 	old := len(b.table.frames) - len(b.frames)
 	for i, ref := range b.frames {
 		f := &b.table.frames[old+i]
@@ -268,11 +268,12 @@ func (b *built) settle(sizes map[PackID]int64) {
 	}
 }
 
-// maxBases bounds how many tables make up one.
+// maxBases bounds the chain of differences that make up a partition's table.
 const maxBases = 4
 
-// encode returns the table: what differs from the parent's. But where that is as large as the last of the tables that the parent's consists of, both become one, and so on: as in a binary counter,
-// so that they are few, and each difference is written again a few times only.
+// encode returns the partition's table as a difference from that of the parent, which is itself a chain of differences
+// (bases). If the new difference is at least as large as the last base, it absorbs that base, and so on, like the carry
+// of a binary counter. Chains therefore stay short, and each change is rewritten only a few times.
 func (b *built) encode() ([]byte, []*storedLocator) {
 	for bases := b.old; len(bases) > 0; bases = bases[:len(bases)-1] {
 		differs, locators := b.table.encodeLocated(bases.last())

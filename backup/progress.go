@@ -7,38 +7,42 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"gocloud.dev/gcerrors"
 )
 
-// A node writes a part after tellBytes of packs or after tellEvery, because what no part names is uploaded again by
-// whoever continues. After flushEvery it also closes its open pack for that, so that the others see its progress.
+// The nodes of a snapshot share their progress through the bucket. Each publishes parts: small numbered documents that
+// list the partitions which it has finished. This file writes them, and parts.go reads those of all nodes. A partition
+// that no part lists is uploaded again, by another node or after a restart.
+
 const (
-	tellBytes  = 16 * packSize
-	tellEvery  = 10 * time.Second
+	// A node publishes a part after publishBytes of packs, or after publishEvery.
+	publishBytes = 16 * packSize
+	publishEvery = 10 * time.Second
+	// A part cannot list a partition that has a frame in the open pack. After flushEvery without a part, the node
+	// therefore uploads that pack although it is not full.
 	flushEvery = 30 * time.Second
-	// Nodes take over from each other within seconds in an urgent snapshot, so they exchange progress more often.
+	// urgentFlushEvery replaces flushEvery in an urgent snapshot, where nodes take over from each other in seconds.
 	urgentFlushEvery = time.Second
 )
 
-// exchange publishes finished partitions, and may then read what the other nodes have published. It runs in the
-// background, one at a time, and owns taking.tables until done is closed.
+// exchange publishes one part in the background, and may then read the parts of other nodes. Only one runs at a time.
+// It has the use of snapshotRun.tables until done is closed, and then awaitExchange applies its results.
 type exchange struct {
-	done  chan struct{}
-	parts int // the highest number that a part of this node has used
+	done       chan struct{}
+	partNumber int // the highest that this node has used
 
 	err       error
 	puts      int
 	bytes     int64
 	published []Entry
-	manifest  *Manifest // if another node has completed the snapshot
-	survey    *survey
+	manifest  *Manifest // set if another node has completed the snapshot
+	newParts  *newParts // nil unless the exchange has read them
 }
 
-// tellIfDue starts an exchange if one is due and none is running.
-func (t *taking) tellIfDue(ctx context.Context, urgent bool) error {
+// publishIfDue starts an exchange if one is due and none is running.
+func (t *snapshotRun) publishIfDue(ctx context.Context, urgent bool) error {
 	if t.exchange != nil {
 		select {
 		case <-t.exchange.done:
@@ -50,13 +54,13 @@ func (t *taking) tellIfDue(ctx context.Context, urgent bool) error {
 		return err
 	}
 	switch {
-	case urgent && time.Since(t.told.at) >= urgentFlushEvery, time.Since(t.told.last) >= flushEvery:
+	case urgent && time.Since(t.lastExchange.at) >= urgentFlushEvery, time.Since(t.lastPart) >= flushEvery:
 		if err := t.closePack(ctx); err != nil {
 			return err
 		}
-	case t.pack.bytes-t.told.bytes < tellBytes && time.Since(t.told.at) < tellEvery:
+	case t.pack.bytes-t.lastExchange.bytes < publishBytes && time.Since(t.lastExchange.at) < publishEvery:
 		return nil
-	default: // so that the next part can name their partitions
+	default: // a partition with pending locators could not be listed in the next part either
 		if err := t.writeLocators(ctx); err != nil {
 			return err
 		}
@@ -66,7 +70,7 @@ func (t *taking) tellIfDue(ctx context.Context, urgent bool) error {
 }
 
 // flush publishes all finished partitions and waits for that.
-func (t *taking) flush(ctx context.Context) error {
+func (t *snapshotRun) flush(ctx context.Context) error {
 	if err := errors.Join(t.closePack(ctx), t.awaitExchange()); err != nil {
 		return err
 	}
@@ -74,68 +78,71 @@ func (t *taking) flush(ctx context.Context) error {
 	return t.awaitExchange()
 }
 
-// closePack starts the upload of the finished partitions' last frames.
-func (t *taking) closePack(ctx context.Context) error {
+// closePack begins to upload the remaining frames of the finished partitions, so that a part can list them.
+func (t *snapshotRun) closePack(ctx context.Context) error {
 	if len(t.ready) == 0 {
 		return nil
 	}
-	return errors.Join(t.endFrame(ctx), t.writeLocators(ctx), t.pack.begin(ctx))
+	return errors.Join(t.endFrame(ctx), t.writeLocators(ctx), t.pack.startUploads(ctx))
 }
 
-// startExchange publishes the partitions whose packs have names by now. With look, it then reads the others' progress.
-func (t *taking) startExchange(ctx context.Context, look bool) {
-	t.told.bytes, t.told.at = t.pack.bytes, time.Now()
+// startExchange publishes the finished partitions, up to the first that has a frame outside a closed pack. With
+// readOthers, it then reads the progress of the other nodes.
+func (t *snapshotRun) startExchange(ctx context.Context, readOthers bool) {
+	t.lastExchange.bytes, t.lastExchange.at = t.pack.bytes, time.Now()
 	n := slices.IndexFunc(t.ready, func(b *built) bool {
-		unnamed := func(r *Ref) bool { return r.Pack == PackID{} }
-		return slices.ContainsFunc(b.frames, unnamed) || slices.ContainsFunc(b.locatorFrames, unnamed)
+		lacksID := func(r *Ref) bool { return r.Pack == PackID{} }
+		return slices.ContainsFunc(b.frames, lacksID) || slices.ContainsFunc(b.locatorFrames, lacksID)
 	})
 	if n < 0 {
 		n = len(t.ready)
 	}
 	ready := t.ready[:n]
 	if t.ready = slices.Clone(t.ready[n:]); n > 0 {
-		t.told.last = t.told.at
+		t.lastPart = t.lastExchange.at
 	}
 	for _, b := range ready {
 		if !b.kept {
-			b.settle(t.pack.sizes)
+			b.resolveFrames(t.pack.sizes)
 		}
 	}
-	x, packs, known := &exchange{done: make(chan struct{}), parts: t.parts}, t.pack.named(), maps.Clone(t.known)
+	x := &exchange{done: make(chan struct{}), partNumber: t.partNumber}
+	packs, known := t.pack.referencedUploads(), maps.Clone(t.partsRead)
 	t.exchange = x
 	go func() {
 		defer close(x.done)
-		if x.err = t.publish(ctx, x, ready, packs); x.err != nil || !look {
+		if x.err = t.publish(ctx, x, ready, packs); x.err != nil || !readOthers {
 			return
 		}
 		if x.manifest, x.err = Open(ctx, t.o.Bucket, t.begin.Snapshot); missing(x.err) {
-			x.survey, x.err = t.surveyParts(ctx, known)
+			x.newParts, x.err = t.readNewParts(ctx, known)
 		}
 	}()
 }
 
 // awaitExchange waits for the running exchange, if there is one, and applies its result.
-func (t *taking) awaitExchange() error {
+func (t *snapshotRun) awaitExchange() error {
 	x := t.exchange
 	if x == nil {
 		return nil
 	}
 	<-x.done
-	t.exchange, t.parts = nil, max(t.parts, x.parts)
+	t.exchange, t.partNumber = nil, max(t.partNumber, x.partNumber)
 	t.done.Puts, t.done.Bytes = t.done.Puts+x.puts, t.done.Bytes+x.bytes
 	t.done.Manifest = cmp.Or(t.done.Manifest, x.manifest)
 	for _, e := range x.published {
 		t.done.Partitions++
 		t.done.Records += *cmp.Or(e.UserRecords, &e.Records)
 	}
-	if x.survey != nil {
-		t.apply(x.survey)
+	if x.newParts != nil {
+		t.addParts(x.newParts)
 	}
 	return x.err
 }
 
-// publish writes the tables of some partitions and, once packs are written too, a part that names them.
-func (t *taking) publish(ctx context.Context, x *exchange, ready []*built, packs []*pack) error {
+// publish uploads the tables of the ready partitions, waits for the packs of their records, and then writes a part that
+// lists them. A part therefore never refers to an object that does not exist yet.
+func (t *snapshotRun) publish(ctx context.Context, x *exchange, ready []*built, packs []*packUpload) error {
 	if len(ready) == 0 {
 		return nil
 	}
@@ -167,9 +174,9 @@ func (t *taking) publish(ctx context.Context, x *exchange, ready []*built, packs
 	}
 	part.Format = formatOf(part.Entries)
 	for {
-		x.parts++
+		x.partNumber++
 		x.puts++
-		key := t.partPrefix() + strconv.Itoa(x.parts)
+		key := t.partPrefix() + strconv.Itoa(x.partNumber)
 		content, _, err := t.o.Bucket.Key.sign(key, part)
 		if err != nil {
 			return err
@@ -178,98 +185,10 @@ func (t *taking) publish(ctx context.Context, x *exchange, ready []*built, packs
 		case err == nil:
 			x.bytes, x.published = int64(len(content)), part.Entries
 			return nil
-		case gcerrors.Code(err) != gcerrors.FailedPrecondition: // otherwise an earlier process wrote that part
+		case gcerrors.Code(err) != gcerrors.FailedPrecondition: // else an earlier process used that number
 			return err
 		}
 	}
 }
 
-func (t *taking) partPrefix() string { return partsDir(t.begin.Snapshot) + t.o.Node + "-" }
-
-// survey holds the parts that were not known before. One that is damaged or forged has no entries.
-type survey struct {
-	keys  []string
-	parts []Part
-}
-
-// covered returns the first usable entry that the parts hold for each partition. It reads each part once: there
-// may be a thousand after an hour, and a waiting node calls it every few seconds.
-func (t *taking) covered(ctx context.Context) (map[int]Entry, error) {
-	if t.there == nil {
-		t.there, t.known = map[int]Entry{}, map[string]bool{}
-	}
-	s, err := t.surveyParts(ctx, t.known)
-	if err == nil {
-		t.apply(s)
-	}
-	return t.there, err
-}
-
-// surveyParts reads the parts that are not known. It changes nothing in t.
-func (t *taking) surveyParts(ctx context.Context, known map[string]bool) (*survey, error) {
-	keys, err := listKeys(ctx, t.o.Bucket, partsDir(t.begin.Snapshot))
-	if err != nil {
-		return nil, err
-	}
-	listed := len(keys)
-	s := &survey{keys: slices.DeleteFunc(keys, func(key string) bool { return known[key] })}
-	if listed-len(s.keys) < len(known) {
-		return nil, ErrRemoved
-	}
-	s.parts = make([]Part, len(s.keys))
-	err = inParallel(ctx, smallRequests, len(s.keys)+1, func(ctx context.Context, i int) (err error) {
-		if i < len(s.keys) {
-			s.parts[i], err = t.readPart(ctx, s.keys[i])
-			return err
-		}
-		begun, err := exists(ctx, t.o.Bucket, beginKey(t.begin.Snapshot))
-		if err == nil && !begun {
-			return ErrRemoved
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return s, nil
-}
-
-func (t *taking) readPart(ctx context.Context, key string) (p Part, err error) {
-	if err = document(ctx, t.o.Bucket, key, &p); err == nil && len(p.Entries) > 0 && !t.accepts(key, &p) {
-		err = ErrUnauthenticated
-	}
-	if errors.Is(err, ErrDamaged) || errors.Is(err, ErrUnauthenticated) {
-		t.o.Logger.Warn("ignoring a snapshot part; its partitions are uploaded again", "part", key, "error", err)
-		return Part{}, nil
-	}
-	return p, err
-}
-
-func (t *taking) accepts(key string, p *Part) bool {
-	if t.o.Bucket.Key == nil || !t.strict && p.signature == (signature{}) {
-		return p.Snapshot == t.begin.Snapshot
-	}
-	return t.o.Bucket.Key.verifies(key, p.signature) && p.Cluster == t.o.Cluster
-}
-
-// apply adds the entries of a survey to t.there.
-func (t *taking) apply(s *survey) {
-	for i, p := range s.parts {
-		t.known[s.keys[i]] = true
-		if n, err := strconv.Atoi(strings.TrimPrefix(s.keys[i], t.partPrefix())); err == nil {
-			t.parts = max(t.parts, n)
-		}
-		for _, e := range p.Entries {
-			_, covered := t.there[e.Partition]
-			if covered || e.Partition < 0 || e.Partition >= t.o.Partitions ||
-				slices.ContainsFunc(e.Packs, func(p Pack) bool { return t.lost[p.ID] }) {
-				continue
-			}
-			t.there[e.Partition] = e
-			if !p.Cut.IsZero() && p.Cut.Before(t.cut) {
-				t.cut = p.Cut
-			}
-		}
-	}
-	t.done.Covered = len(t.there)
-}
+func (t *snapshotRun) partPrefix() string { return partsDir(t.begin.Snapshot) + t.o.Node + "-" }

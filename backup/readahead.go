@@ -26,7 +26,7 @@ type readAhead struct {
 }
 
 // upcoming returns the parent's entries for p and the partitions that this node is to upload next.
-func (t *taking) upcoming(p int) (entries []Entry) {
+func (t *snapshotRun) upcoming(p int) (entries []Entry) {
 	for next := p; next < t.o.Partitions && len(entries) < tablesAhead; next++ {
 		if e, ok := t.parent[next]; ok && (next == p || t.due(next)) {
 			entries = append(entries, e)
@@ -36,7 +36,7 @@ func (t *taking) upcoming(p int) (entries []Entry) {
 }
 
 // old returns the tables of p in the parent, which has an entry for it.
-func (t *taking) old(ctx context.Context, p int) (opened, error) {
+func (t *snapshotRun) old(ctx context.Context, p int) (opened, error) {
 	a := &t.ahead
 	if a.idle++; a.idle > aheadGap {
 		a.frames, a.partitions = nil, 0
@@ -63,7 +63,7 @@ func (s stored) unread() bool {
 
 // prepareRead makes the frames that were read ahead available to part, a selection from the parent's table of p. If
 // they do not suffice and the last partitions needed downloads too, it reads them together with those of the next ones.
-func (t *taking) prepareRead(ctx context.Context, p int, part *table) {
+func (t *snapshotRun) prepareRead(ctx context.Context, p int, part *table) {
 	a, refs := &t.ahead, part.usedRefs()
 	if len(refs) == 0 || t.o.Bucket.Down != nil { // a download limit is not spent on guesses
 		return

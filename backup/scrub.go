@@ -79,7 +79,7 @@ func (s *scrubber) selects(p Pack) bool {
 }
 
 // reusable reports whether the snapshot may refer to a pack of its parent. It reads a pack at most once.
-func (t *taking) reusable(ctx context.Context, p Pack) bool {
+func (t *snapshotRun) reusable(ctx context.Context, p Pack) bool {
 	if t.lost[p.ID] {
 		return false
 	}
@@ -90,7 +90,7 @@ func (t *taking) reusable(ctx context.Context, p Pack) bool {
 }
 
 // needsRead reports whether a pack must be read before it is reused. It counts as usable until that fails.
-func (t *taking) needsRead(p Pack) bool {
+func (t *snapshotRun) needsRead(p Pack) bool {
 	t.checked[p.ID] = true
 	if !t.begin.ReadBack && !t.o.ReadBack && !t.scrubber.selects(p) {
 		return false
@@ -103,7 +103,7 @@ func (t *taking) needsRead(p Pack) bool {
 }
 
 // withNextPacks adds packs that the next partitions will need read, unless the snapshot is paced.
-func (t *taking) withNextPacks(first Pack) []Pack {
+func (t *snapshotRun) withNextPacks(first Pack) []Pack {
 	batch := []Pack{first}
 	if t.o.GiveWay != nil || t.o.Bucket.Down != nil {
 		return batch
@@ -119,12 +119,12 @@ func (t *taking) withNextPacks(first Pack) []Pack {
 }
 
 // scrub reads packs concurrently, and rejects those that fail.
-func (t *taking) scrub(ctx context.Context, packs []Pack) {
+func (t *snapshotRun) scrub(ctx context.Context, packs []Pack) {
 	errs := make([]error, len(packs))
 	var reads sync.WaitGroup
 	for i, p := range packs {
-		for left := p.Size / scrubDiscount; left > 0 && t.o.GiveWay != nil; left -= stretch {
-			t.o.GiveWay(ctx, int(min(left, stretch)))
+		for left := p.Size / scrubDiscount; left > 0 && t.o.GiveWay != nil; left -= workSlice {
+			t.o.GiveWay(ctx, int(min(left, workSlice)))
 		}
 		reads.Go(func() { errs[i] = checkPack(ctx, t.o.Bucket, p.ID) })
 	}
@@ -141,7 +141,7 @@ func (t *taking) scrub(ctx context.Context, packs []Pack) {
 }
 
 // reject stops the reuse of a pack that could not be read, and marks it if it is damaged.
-func (t *taking) reject(ctx context.Context, id PackID, err error) {
+func (t *snapshotRun) reject(ctx context.Context, id PackID, err error) {
 	if t.checked[id] = false; !unread(err) {
 		t.done.Damaged++
 		t.lost[id] = true

@@ -101,8 +101,8 @@ type Done struct {
 	Scanned           int   // partitions that were scanned because the source could not name their changes
 }
 
-// taking is one Take.
-type taking struct {
+// snapshotRun is the state of one call of Take.
+type snapshotRun struct {
 	*Snapshotter // a copy, whose bucket encrypts with the snapshot's key
 
 	begin        Begin
@@ -129,15 +129,17 @@ type taking struct {
 		division *division
 	}
 	locators pendingLocators
-	held     gathering       // gather's, used again
-	read     int             // bytes of records, of which GiveWay was not told yet
-	parts    int             // numbers of this node's parts that are taken
-	known    map[string]bool // parts that were read, of all nodes
-	there    map[int]Entry   // what they name, by partition
-	told     struct {        // when a part was last written
-		bytes int64     // of pack by then
-		at    time.Time // or was to be, had there been anything to tell
-		last  time.Time
+	held     gathering // reused by gather
+	read     int       // bytes of records that have not been reported to GiveWay
+
+	partNumber int             // the highest that this node has used
+	partsRead  map[string]bool // of all nodes, by key
+	uploaded   map[int]Entry   // what those parts list, by partition
+	lastPart   time.Time       // when this node last published one
+	// lastExchange is when the last exchange began, even if it had nothing to publish, and pack.bytes at that time.
+	lastExchange struct {
+		at    time.Time
+		bytes int64
 	}
 	done Done
 }
@@ -165,7 +167,7 @@ type built struct {
 func (s *Snapshotter) Take(ctx context.Context, id string, turn func(partition int) time.Duration) (Done, error) {
 	var done Done
 	for {
-		t := &taking{Snapshotter: New(s.o), done: done, strict: s.requiresSignatures(),
+		t := &snapshotRun{Snapshotter: New(s.o), done: done, strict: s.requiresSignatures(),
 			lost: map[PackID]bool{}, checked: map[PackID]bool{}, intact: map[PackID]bool{}}
 		var err error
 		if done, err = t.take(ctx, id, turn); !errors.Is(err, errModeChanged) {
@@ -178,7 +180,7 @@ func (s *Snapshotter) requiresSignatures() bool {
 	return s.o.Bucket.Key != nil && (s.o.Mixed == nil || !s.o.Mixed())
 }
 
-func (t *taking) take(ctx context.Context, id string, turn func(int) time.Duration) (Done, error) {
+func (t *snapshotRun) take(ctx context.Context, id string, turn func(int) time.Duration) (Done, error) {
 	s := t.Snapshotter
 	if m, err := Open(ctx, s.o.Bucket, id); err == nil || !missing(err) {
 		t.done.Manifest = m
@@ -202,7 +204,7 @@ func (t *taking) take(ctx context.Context, id string, turn func(int) time.Durati
 		w.close()
 	}
 	t.done.Bytes += t.pack.bytes + t.tables.bytes
-	t.done.Puts += t.pack.number + t.tables.number
+	t.done.Puts += t.pack.packCount + t.tables.packCount
 	return t.done, err
 }
 
@@ -214,7 +216,7 @@ func (s *Snapshotter) clusterTime() time.Time {
 }
 
 // enter writes BEGIN, or reads the one that is there.
-func (t *taking) enter(ctx context.Context, id string) error {
+func (t *snapshotRun) enter(ctx context.Context, id string) error {
 	o := t.o
 	err := document(ctx, o.Bucket, beginKey(id), &t.begin)
 	if missing(err) {
@@ -274,7 +276,7 @@ func (t *taking) enter(ctx context.Context, id string) error {
 }
 
 // openParent returns the manifest to inherit from, or nil. Without one a snapshot is larger, not worse.
-func (t *taking) openParent(ctx context.Context) (*Manifest, error) {
+func (t *snapshotRun) openParent(ctx context.Context) (*Manifest, error) {
 	o := t.o
 	if t.begin.Parent == "" {
 		if t.begin.Full || o.Origin.Snapshot == "" {
@@ -295,13 +297,13 @@ func (t *taking) openParent(ctx context.Context) (*Manifest, error) {
 	return m, nil
 }
 
-func (t *taking) canInherit(m *Manifest) bool {
+func (t *snapshotRun) canInherit(m *Manifest) bool {
 	return m.Partitions == t.o.Partitions && m.Key == t.begin.Key && (!t.strict || t.o.Bucket.Signed(m))
 }
 
-func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
+func (t *snapshotRun) work(ctx context.Context, turn func(int) time.Duration) error {
 	grew, most := time.Now(), 0 // when more partitions were there than before, and how many
-	t.told.at, t.told.last = grew, grew
+	t.lastExchange.at, t.lastPart = grew, grew
 	var failed error                              // of a partition; another node may hold it
 	warn := rate.Sometimes{Interval: time.Minute} // a disk or a quorum may be missing for long
 	urgent := t.o.Urgent || t.begin.Urgent
@@ -309,14 +311,14 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 	surveyed := false
 	for {
 		if !surveyed {
-			if _, err := t.covered(ctx); err != nil {
+			if _, err := t.readProgress(ctx); err != nil {
 				return err
 			}
 		}
 		if t.strict != t.requiresSignatures() {
 			return errModeChanged
 		}
-		now, covered := time.Now(), t.there
+		now, covered := time.Now(), t.uploaded
 		if surveyed = false; len(covered) != most {
 			most, grew = len(covered), now
 		}
@@ -339,7 +341,7 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 		start := first
 		for i := range t.o.Partitions {
 			p := (start + i) % t.o.Partitions
-			if t.leaves() || t.done.Manifest != nil {
+			if t.mustLeave() || t.done.Manifest != nil {
 				break
 			}
 			if !t.due(p) {
@@ -356,12 +358,12 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 						"snapshot", t.begin.Snapshot, "partition", p, "error", err)
 				})
 				waits, first = true, p+1 // it may move, or lack a quorum, for hours: the others do not wait for it
-				if urgent && time.Since(later(now, t.told.at)) < urgentFlushEvery {
+				if urgent && time.Since(later(now, t.lastExchange.at)) < urgentFlushEvery {
 					continue
 				}
 				break // look again what others did
 			}
-			if err := t.tellIfDue(ctx, urgent); err != nil {
+			if err := t.publishIfDue(ctx, urgent); err != nil {
 				return err
 			}
 		}
@@ -375,11 +377,11 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 			t.done.Manifest = m
 			return err
 		}
-		if t.leaves() {
+		if t.mustLeave() {
 			return ErrLeft
 		}
 		if !waits && failed == nil {
-			if _, err := t.covered(ctx); err != nil {
+			if _, err := t.readProgress(ctx); err != nil {
 				return err
 			}
 			if surveyed = len(covered) == t.o.Partitions; surveyed {
@@ -398,7 +400,7 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 	}
 }
 
-func (t *taking) leaves() bool {
+func (t *snapshotRun) mustLeave() bool {
 	select {
 	case <-t.o.Leave:
 		return true

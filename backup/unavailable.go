@@ -99,7 +99,7 @@ func (e Entry) errUnavailable() error {
 }
 
 // uploadUnavailable adds an entry without records if Options.Unavailable says so, and reports whether it did.
-func (t *taking) uploadUnavailable(ctx context.Context, p int) (done bool, err error) {
+func (t *snapshotRun) uploadUnavailable(ctx context.Context, p int) (done bool, err error) {
 	if t.o.Unavailable == nil {
 		return false, nil
 	}

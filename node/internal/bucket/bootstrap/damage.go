@@ -13,96 +13,111 @@ import (
 	"kai/node/ring"
 )
 
-// rebuilding is Snapshots whose Read rebuilds damaged partitions, and notes those that are lost instead of failing.
-type rebuilding struct {
+// This file lets a load continue when some partitions of its snapshot are damaged. Such a partition is rebuilt from
+// older snapshots and the log. If that fails it is lost: the Quarantine withholds it from clients, and tries again
+// until the bucket is repaired or an operator accepts the loss with kai backup salvage.
+
+// repairingReader wraps Snapshots. Its Read does not fail on damage, but rebuilds what it can and records the rest.
+type repairingReader struct {
 	Snapshots
-	q    *Quarantine
-	lost map[int]error // by partition of the snapshot
-	// requests is the number of salvage requests that the last Read has seen, and took its duration.
-	requests int
-	took     time.Duration
+	quarantine *Quarantine
+	lost       map[int]error // why each partition of the snapshot could not be rebuilt
+
+	// These describe the last rebuild: the salvage requests that existed then, and its duration.
+	salvageRequests int
+	rebuildTook     time.Duration
 }
 
 // Read implements Snapshots.
-func (s *rebuilding) Read(ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink) error {
-	b, err := s.q.o.Bucket(ctx)
+func (s *repairingReader) Read(ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink) error {
+	b, err := s.quarantine.o.Bucket(ctx)
 	if err != nil {
 		return err
 	}
-	// Partitions that are known to be damaged go straight to the rebuild, which reads their remains too.
+	// Partitions that are known to be damaged go straight to the rebuild, which reads their intact frames too.
 	done, err := backup.Restore(ctx, b, m, func(p int) bool { return want(p) && s.lost[p] == nil }, true, sink)
 	if err != nil {
 		return err
 	}
-	o := rebuild.Options{Partitions: slices.DeleteFunc(slices.Sorted(maps.Keys(s.lost)), not(want))}
+	damaged := slices.DeleteFunc(slices.Sorted(maps.Keys(s.lost)), func(p int) bool { return !want(p) })
 	for _, f := range done.Faults {
-		o.Partitions = append(o.Partitions, f.Partition)
+		damaged = append(damaged, f.Partition)
 	}
-	if len(o.Partitions) == 0 {
+	if len(damaged) == 0 {
 		return nil
 	}
 	for p, cause := range s.lost {
 		done.Faults = append(done.Faults, backup.Fault{Partition: p, Err: cause})
 	}
 	if err := backup.NoteDamage(ctx, b, m, done.Faults); err != nil {
-		s.q.o.Logger.Warn("cannot record the damage, so snapshots may reuse damaged packs until they are read back; "+
-			"run kai backup verify --read-data", "snapshot", m.Snapshot, "error", err)
+		s.quarantine.o.Logger.Warn("cannot record the damage, so snapshots may reuse damaged packs until they are "+
+			"read back; run kai backup verify --read-data", "snapshot", m.Snapshot, "error", err)
 	}
-	began := time.Now()
-	if o.Accepted, s.requests, err = backup.SalvageRequests(ctx, b, m.Snapshot); err != nil {
+	return s.rebuild(ctx, b, m, damaged, sink)
+}
+
+// rebuild passes the records of damaged partitions to sink, and leaves in s.lost those that it cannot rebuild.
+func (s *repairingReader) rebuild(
+	ctx context.Context, b *backup.Bucket, m *backup.Manifest, damaged []int, sink backup.Sink,
+) (err error) {
+	began, o := time.Now(), rebuild.Options{Partitions: damaged}
+	if o.Accepted, s.salvageRequests, err = backup.SalvageRequests(ctx, b, m.Snapshot); err != nil {
 		return err
 	}
 	result, err := rebuild.Read(ctx, b, m, o, sink)
-	if s.took = time.Since(began); err != nil {
+	if s.rebuildTook = time.Since(began); err != nil {
 		return err
 	}
-	for _, p := range o.Partitions {
+	for _, p := range damaged {
 		delete(s.lost, p)
 	}
 	for _, f := range result.Lost {
 		s.lost[f.Partition] = f.Err
 	}
+	log := s.quarantine.o.Logger
 	if n := len(result.Rebuilt); n > 0 {
-		s.q.o.Logger.Warn("damaged partitions of the snapshot were rebuilt exactly; check the bucket's storage and "+
-			"lifecycle rules", "snapshot", m.Snapshot, "partitions", n, "first_partitions", first(result.Rebuilt))
+		log.Warn("damaged partitions of the snapshot were rebuilt exactly; check the bucket's storage and "+
+			"lifecycle rules", "snapshot", m.Snapshot, "partitions", n, "first_partitions", firstForLog(result.Rebuilt))
 	}
 	if n := len(result.Salvaged); n > 0 {
-		s.q.o.Logger.Warn("damaged partitions were loaded incompletely, as kai backup salvage has allowed",
-			"snapshot", m.Snapshot, "partitions", n, "first_partitions", first(result.Salvaged))
+		log.Warn("damaged partitions were loaded incompletely, as kai backup salvage has allowed",
+			"snapshot", m.Snapshot, "partitions", n, "first_partitions", firstForLog(result.Salvaged))
 	}
 	return nil
 }
 
-func not(f func(int) bool) func(int) bool { return func(p int) bool { return !f(p) } }
-
-// due reports whether another try at the lost partitions is worth its cost: tries take a twentieth of the time, unless
-// an operator has asked for one.
-func (s *rebuilding) due(ctx context.Context, last time.Time) bool {
-	if time.Since(last) >= 20*s.took {
+// retryIsDue reports whether the lost partitions should be rebuilt again, after a try that ended at last. A rebuild
+// reads much of the bucket, so tries may take only a twentieth of the time. A new salvage request starts one at once.
+func (s *repairingReader) retryIsDue(ctx context.Context, last time.Time) bool {
+	if time.Since(last) >= 20*s.rebuildTook {
 		return true
 	}
-	b, err := s.q.o.Bucket(ctx)
+	b, err := s.quarantine.o.Bucket(ctx)
 	if err != nil {
 		return false
 	}
-	_, requests, _ := backup.SalvageRequests(ctx, b, s.q.o.Founding.Snapshot)
-	return requests > s.requests
+	_, requests, _ := backup.SalvageRequests(ctx, b, s.quarantine.o.Founding.Snapshot)
+	return requests > s.salvageRequests
 }
 
-// awaitRepair keeps trying the lost partitions while giving up on them would be premature. A resumed cluster that
-// serves shuts out the old disks, so they get a moment to return. A cluster without any of its data is of no use.
+// awaitRepair follows a pass over the snapshot. It returns the partitions without which the node starts, and the cause
+// of their loss. It delays that start, and repeats the pass, in two cases:
+//
+//   - No partition with data has been loaded, so serving would be of no use.
+//   - The cluster resumes from a hibernation, and the grace period has not passed. Once it serves, its old disks are
+//     rejected, and they may hold the only intact copy.
 func (l *loader) awaitRepair(ctx context.Context) (lost []int, cause, err error) {
 	m, began := l.manifest, time.Now()
 	var logged time.Time
 	for {
 		lost, cause = l.left()
-		if len(lost) > 0 && cause == nil {
+		if len(lost) > 0 && cause == nil { // they are unloaded, but not because of damage
 			return nil, nil, errInterrupted
 		}
-		useful := slices.ContainsFunc(l.founded(), func(p ring.Partition) bool {
+		hasData := slices.ContainsFunc(l.founded(), func(p ring.Partition) bool {
 			return !l.unloaded(p) && bytesOf(m, int(p), len(l.Initial)) > 0
 		})
-		if len(lost) == 0 || useful && (!l.resumed || time.Since(began) >= l.Quarantine.o.Grace) {
+		if len(lost) == 0 || hasData && (!l.resumed || time.Since(began) >= l.Quarantine.o.Grace) {
 			return lost, cause, nil
 		}
 		fix := l.Quarantine.Fix()
@@ -124,23 +139,26 @@ func (l *loader) awaitRepair(ctx context.Context) (lost []int, cause, err error)
 	}
 }
 
-// reload tries again to load withheld partitions, and returns those that are still lost. Such a partition may be
-// scanned or moved at any time, so its records pass through the replica one by one.
-func (a *attempt) reload(ctx context.Context, partitions []int) (lost []int, cause, err error) {
+// loadWithheld tries again to load partitions while the node serves, and returns those that are still lost. Such a
+// partition may be scanned or moved at any time, so its records pass through the replica one by one.
+func (a *attempt) loadWithheld(ctx context.Context, partitions []int) (lost []int, cause, err error) {
 	b, err := a.Quarantine.o.Bucket(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	m, err := backup.Open(ctx, b, a.Founding.Snapshot) // a pin would stop purging, and a prune keeps it anyway
+	// The snapshot is not pinned, because a pin stops the purging of tombstones. A prune keeps it anyway.
+	m, err := backup.Open(ctx, b, a.Founding.Snapshot)
 	if err == nil {
 		err = a.prepare(ctx, m)
 	}
 	if err == nil {
-		err = a.storeTail(ctx, func(p int) bool { return slices.Contains(partitions, p) }) // it may have joined later
+		// This node lacks the log's tail of a partition if it has joined since the initial load.
+		err = a.storeTail(ctx, func(p int) bool { return slices.Contains(partitions, p) })
 	}
 	if err != nil {
 		return nil, nil, err
 	}
+	// The snapshot may have another number of partitions than the cluster.
 	wanted := make([]bool, m.Partitions)
 	for _, p := range partitions {
 		from, end := overlap(p, len(a.Initial), m.Partitions)
@@ -157,5 +175,5 @@ func (a *attempt) reload(ctx context.Context, partitions []int) (lost []int, cau
 	return lost, cause, err
 }
 
-// first shortens a list of partitions for the log.
-func first(partitions []int) []int { return partitions[:min(len(partitions), 64)] }
+// firstForLog shortens a list of partitions for the log.
+func firstForLog(partitions []int) []int { return partitions[:min(len(partitions), 64)] }

@@ -98,7 +98,7 @@ func (a *attempt) deferLoad(ctx context.Context, m *backup.Manifest) error {
 		return err
 	}
 	a.deferred = true
-	a.Background.open(m, a)
+	a.Background.enableLookups(m, a)
 	a.Logger.Info("serving while the snapshot loads", "snapshot", m.Snapshot)
 	return nil
 }

@@ -187,7 +187,7 @@ type attempt struct {
 	sortBytes      int64         // memory for reading the tail, or for lookups
 	filled         []atomic.Bool // by partition; the attempts of one Load share it
 
-	damage *rebuilding // stays empty without a Quarantine
+	damage *repairingReader // stays empty without a Quarantine
 	// lost lists this node's partitions that a successful run has left out, and cause is one of the reasons.
 	lost  []int
 	cause error
@@ -211,7 +211,7 @@ func newAttempt(o Options) *attempt {
 	a := &attempt{
 		Options: o, inFlight: semaphore.NewWeighted(o.BufferBytes), filled: make([]atomic.Bool, len(o.Initial)),
 		sortBytes: min(max(o.CacheBytes, 32<<20), 256<<20),
-		damage:    &rebuilding{Snapshots: o.Snapshots, q: o.Quarantine, lost: map[int]error{}},
+		damage:    &repairingReader{Snapshots: o.Snapshots, quarantine: o.Quarantine, lost: map[int]error{}},
 	}
 	if o.Quarantine != nil {
 		a.Snapshots = a.damage

@@ -25,8 +25,8 @@ const (
 	// A batch is a run of partitions that is read together, in few requests.
 	batchBytes      = 8 << 20
 	batchPartitions = 64
-	// yieldingBatchBytes is small enough for one goroutine to decode, which leaves a processor for requests.
-	yieldingBatchBytes = 2 << 20
+	// throttledBatchBytes is small enough for one goroutine to decode, which leaves a processor for requests.
+	throttledBatchBytes = 2 << 20
 	// batchSiblings is how many new partitions of any size share a read of the snapshot's partition that they split.
 	// Each needs a buffer, so a partition that is split further is read several times.
 	batchSiblings = 16
@@ -134,9 +134,9 @@ type loader struct {
 	sink     func(ctx context.Context, p ring.Partition, bytes int) basefile.Sink
 	// batchDone hears of each batch that met no damage.
 	batchDone func(error)
-	// yielding reports whether clients need the processors. It is nil unless the node serves.
-	yielding func() bool
-	lookups  *atomic.Int64 // that requests are waiting for; set with yielding
+	// throttled reports whether clients need the processors. It is nil unless the node serves.
+	throttled func() bool
+	lookups   *atomic.Int64 // that requests are waiting for; set with throttled
 	// download is nil unless the node serves. Until downloaded is closed, only urgent partitions are loaded.
 	download   *download
 	downloaded <-chan struct{}
@@ -195,14 +195,14 @@ func (l *loader) pass(ctx context.Context) error {
 	return cmp.Or(failure, l.repair(ctx, len(damaged) > 0), ctx.Err())
 }
 
-// weight is how many of batchesAtOnce the next batch counts for. While it yields, the load runs one batch for every
+// weight is how many of batchesAtOnce the next batch counts for. While it throttles, the load runs one batch for every
 // two processors. With small buffers it runs at most two.
 func (l *loader) weight() int64 {
 	least := 1
 	if l.BufferBytes <= maxInFlightBytes/2 {
 		least = 2
 	}
-	if l.yielding == nil || !l.yielding() {
+	if l.throttled == nil || !l.throttled() {
 		return int64(least)
 	}
 	cores := min(runtime.GOMAXPROCS(0), machineCores) // the node adds processors while threads wait for the disk
@@ -211,8 +211,8 @@ func (l *loader) weight() int64 {
 
 // batchLimit is the size of the next batch. Small ones would slow a load that pays the bucket's latency for each.
 func (l *loader) batchLimit() int64 {
-	if l.download != nil && l.download.complete() && l.yielding() {
-		return yieldingBatchBytes
+	if l.download != nil && l.download.complete() && l.throttled() {
+		return throttledBatchBytes
 	}
 	return batchBytes
 }
@@ -221,7 +221,7 @@ func (l *loader) batchLimit() int64 {
 // batch took.
 func (l *loader) rest(ctx context.Context, began time.Time) {
 	if l.weight() == batchesAtOnce && l.lookups.Load() >= manyLookups {
-		beat.Sleep(ctx, min(time.Since(began), yieldFor))
+		beat.Sleep(ctx, min(time.Since(began), throttleFor))
 	}
 }
 
@@ -233,7 +233,7 @@ func (l *loader) repair(ctx context.Context, fresh bool) (failure error) {
 			lost = append(lost, p)
 		}
 	}
-	if len(lost) == 0 || !fresh && !l.damage.due(ctx, l.tried) {
+	if len(lost) == 0 || !fresh && !l.damage.retryIsDue(ctx, l.tried) {
 		return nil
 	}
 	for batch := range slices.Chunk(lost, batchPartitions) {
@@ -331,7 +331,7 @@ func (l *loader) fill(ctx context.Context, batch []int, read batchReader) (fault
 func (l *loader) add(sinks []basefile.Sink, items []backup.Item) error {
 	var records, bytes int64
 	for _, item := range items {
-		if l.yielding != nil && record.Internal(item.Key) {
+		if l.throttled != nil && record.Internal(item.Key) {
 			continue // a node that serves has stored its registers already
 		}
 		p, _, enc, err := l.admit(item.Key, item.Value)

@@ -212,8 +212,8 @@ func TestLoadYieldsToLookupsThatSucceed(t *testing.T) {
 			r, a := &heldReplica{release: make(chan struct{})}, newAttempt(n.Options)
 			b := NewBackground(r)
 			check(t, b.start(a.Options, deferral{}))
-			b.open(m, a)
-			time.Sleep(yieldFor)
+			b.enableLookups(m, a)
+			time.Sleep(throttleFor)
 			ctx, cancel := context.WithCancel(t.Context())
 			switch lookup {
 			case "succeeds":
@@ -222,11 +222,11 @@ func TestLoadYieldsToLookupsThatSucceed(t *testing.T) {
 				check(t, err)
 				b.Fetch(ctx, 0, 0)
 			case "fails":
-				b.end()
+				b.endLookups()
 				b.Fetch(ctx, 0, 0)
 			}
 			l := &loader{
-				attempt: a, manifest: m, queue: &b.queue, yielding: b.yielding, lookups: &b.lookups,
+				attempt: a, manifest: m, queue: &b.queue, throttled: b.throttled, lookups: &b.lookups,
 				unloaded: r.Unloaded, sink: r.Fill,
 			}
 			ended := make(chan error)
@@ -249,9 +249,9 @@ func TestSmallBuffersHalveTheBatches(t *testing.T) {
 	defer func(cores int) { machineCores = cores }(machineCores)
 	machineCores = 16
 	for bytes, want := range map[int64]int64{maxInFlightBytes: batchesAtOnce, maxInFlightBytes / 4: 2} {
-		for _, yields := range []bool{false, true} {
+		for _, throttles := range []bool{false, true} {
 			l := &loader{attempt: &attempt{Options: Options{BufferBytes: bytes}}}
-			l.yielding = func() bool { return yields }
+			l.throttled = func() bool { return throttles }
 			if got := batchesAtOnce / l.weight(); got != want {
 				t.Errorf("with %d bytes, %d batches run at once, want %d", bytes, got, want)
 			}
@@ -264,7 +264,7 @@ func TestAddedProcessorsDoNotWidenAYieldingLoad(t *testing.T) {
 	defer func(cores int) { machineCores = cores }(machineCores)
 	machineCores = 2
 	l := &loader{attempt: &attempt{Options: Options{BufferBytes: maxInFlightBytes}}}
-	l.yielding = func() bool { return true }
+	l.throttled = func() bool { return true }
 	if got := batchesAtOnce / l.weight(); got != 1 {
 		t.Errorf("%d batches run at once on two cores, want 1", got)
 	}
@@ -275,7 +275,7 @@ func TestLoadRestsOnlyForManyLookups(t *testing.T) {
 	const batch = 200 * time.Millisecond
 	for lookups, want := range map[int64]time.Duration{manyLookups - 1: 0, manyLookups: batch} {
 		synctest.Test(t, func(t *testing.T) {
-			l := &loader{yielding: func() bool { return true }, lookups: new(atomic.Int64)}
+			l := &loader{throttled: func() bool { return true }, lookups: new(atomic.Int64)}
 			l.attempt = &attempt{Options: Options{BufferBytes: maxInFlightBytes}}
 			l.lookups.Store(lookups)
 			ended := time.Now()

@@ -255,7 +255,7 @@ func (q *Quarantine) Run(ctx context.Context) error {
 				unavailable = withheld
 			}
 			q.o.Logger.Error("partitions of the initial snapshot are not loaded, and requests for their keys may fail",
-				"problem", problem, "first_partitions", first(unavailable), "fix", q.Fix(), "retry_error", err)
+				"problem", problem, "first_partitions", firstForLog(unavailable), "fix", q.Fix(), "retry_error", err)
 		}
 		// A move may bring this node a partition, or show that others withhold one, at any time.
 		for until := time.Now().Add(pause); ; {
@@ -271,8 +271,8 @@ func (q *Quarantine) Run(ctx context.Context) error {
 // retrier is the state of Run.
 type retrier struct {
 	*Quarantine
-	joinsBefore uint64      // Quarantine.joins when the step began
-	damage      *rebuilding // of the last try
+	joinsBefore uint64           // Quarantine.joins when the step began
+	damage      *repairingReader // of the last try
 	tried       time.Time
 }
 
@@ -295,7 +295,7 @@ func (r *retrier) retry(ctx context.Context, withheld []int) error {
 	if err := r.release(ctx, withheld, remaining); err != nil || len(remaining) == 0 {
 		return err
 	}
-	if r.damage != nil && !r.damage.due(ctx, r.tried) {
+	if r.damage != nil && !r.damage.retryIsDue(ctx, r.tried) {
 		return nil
 	}
 	o := r.load
@@ -305,7 +305,7 @@ func (r *retrier) retry(ctx context.Context, withheld []int) error {
 	for _, p := range remaining { // this node may have joined later
 		a.Initial[p].Members = []ring.NodeID{r.o.Self}
 	}
-	lost, cause, err := a.reload(ctx, remaining)
+	lost, cause, err := a.loadWithheld(ctx, remaining)
 	if r.damage, r.tried = a.damage, time.Now(); err != nil {
 		return err
 	}

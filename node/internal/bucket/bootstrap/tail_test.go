@@ -29,7 +29,7 @@ func loadWithheld(ctx context.Context, o Options) error {
 	for p := range o.Founding.Partitions {
 		partitions = append(partitions, p)
 	}
-	_, _, err := newAttempt(o).reload(ctx, partitions)
+	_, _, err := newAttempt(o).loadWithheld(ctx, partitions)
 	return err
 }
 

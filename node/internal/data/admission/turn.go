@@ -8,12 +8,22 @@ import (
 	"kai/node/record"
 )
 
+// This file handles operations whose stored values turn out to be large. A mutation reads the value that it replaces,
+// so even a short touch can need megabytes, and only the coordinator finds out.
+//
+//  1. The coordinator refuses the operation with record.NoMemory, and reports the value's size in Result.Number.
+//  2. deferLarge changes that to record.Deferred. The connection sends the earlier replies, and passes the deferred
+//     operations to Execute again, with their results.
+//  3. resume runs deferred mutations in turns: small groups that are admitted like a bulk write of the bytes that they
+//     read. Deferred gets are simply repeated.
+
 // turnBytes bounds the stored values that the mutations of one turn read, unless it has only one.
 const turnBytes = 1 << 20
 
-// awaitsTurn reports whether a result is that of a mutation that was deferred because of the size in its Number.
+// awaitsTurn reports whether r is the result of a deferred mutation, whose Number is the size of the stored value.
 func awaitsTurn(r *record.Result) bool { return r.Cause == record.Deferred && r.Number > 0 }
 
+// lacksMemory reports whether the coordinator has refused any operation for the size of its stored value.
 func lacksMemory(results []record.Result) bool {
 	for i := range results {
 		if results[i].Cause == record.NoMemory {
@@ -23,17 +33,18 @@ func lacksMemory(results []record.Result) bool {
 	return false
 }
 
-// deferLarge defers the operations that were refused for the size of their values. If the very first is among them, it
-// waits for memory and executes that one, so that the connection always advances.
+// deferLarge defers the operations that were refused for the size of their values. The first of a group is executed
+// instead, after a wait for memory, so that the connection always advances. It returns the time that this took.
 func (s *admitted) deferLarge(ops []record.Op, results []record.Result) time.Duration {
 	s.meter.refused = false
 	size := int64(results[0].Number)
 	switch first := markDeferred(ops, results); {
-	case first != 0:
+	case first != 0: // the first operation has its result
 		return 0
 	case ops[0].Mutates():
 		return s.mutateInTurn(ops, results)
 	}
+	// The first operation is a get. Once its size is reserved, the meter lets its value pass even if that has grown.
 	arrived := time.Now()
 	if !s.reserveReplies(results, size, arrived) {
 		return s.refuse(causeReplies, results[:session.DeferredLen(results)], arrived)
@@ -44,9 +55,11 @@ func (s *admitted) deferLarge(ops []record.Op, results []record.Result) time.Dur
 	return took
 }
 
-// markDeferred defers the operations that lacked memory, and returns the index of the first, or -1. A mutation keeps
-// its size. The gets behind the first are deferred too, so that the connection holds none of their values meanwhile.
-// They can be repeated, because the coordinator has executed no later mutation of their keys.
+// markDeferred changes each record.NoMemory to record.Deferred, and returns the index of the first, or -1. A mutation
+// keeps the size in its Number.
+//
+// All gets behind the first are deferred too, even successful ones, so that the connection holds none of their values
+// while it waits. Repeating them is safe, because the coordinator has executed no later mutation of their keys.
 func markDeferred(ops []record.Op, results []record.Result) (first int) {
 	first = -1
 	for i := range results {
@@ -66,7 +79,8 @@ func markDeferred(ops []record.Op, results []record.Result) (first int) {
 	return first
 }
 
-// resume executes the first of some operations that an earlier Execute has deferred. The others stay deferred.
+// resume continues a group that an earlier Execute has deferred. It executes one turn of mutations, or else the
+// operations before the first such mutation. The rest stays deferred.
 //
 //go:noinline
 func (s *admitted) resume(ops []record.Op, results []record.Result) time.Duration {
@@ -81,9 +95,11 @@ func (s *admitted) resume(ops []record.Op, results []record.Result) time.Duratio
 	return s.Execute(ops[:n], results[:n])
 }
 
-// mutateInTurn executes the leading mutations that await their turn, as a bulk write of the bytes that they read.
+// mutateInTurn executes one turn of the leading deferred mutations. s.grant tells the coordinator how large a value
+// each may read. If the first value has grown beyond that during the wait, it is refused again with its new size, and
+// the loop repeats.
 func (s *admitted) mutateInTurn(ops []record.Op, results []record.Result) (took time.Duration) {
-	for awaitsTurn(&results[0]) { // the value may outgrow its grant during the wait
+	for awaitsTurn(&results[0]) {
 		t, arrived := planTurn(ops, results), time.Now()
 		if !s.reserveReplies(results, t.returned, arrived) {
 			return took + s.refuse(causeReplies, results[:t.n], arrived)
@@ -98,7 +114,8 @@ func (s *admitted) mutateInTurn(ops []record.Op, results []record.Result) (took 
 	return took
 }
 
-// reserveReplies frees the session's values, of which results keep copies, and waits for bytes of reply memory.
+// reserveReplies waits for that many bytes of reply memory, and reports false if that takes too long. A session must
+// hold none while it waits, so the values in results are copied first, and the session releases its own.
 func (s *admitted) reserveReplies(results []record.Result, bytes int64, arrived time.Time) bool {
 	session.KeepValues(results)
 	s.Release()
@@ -109,20 +126,20 @@ func (s *admitted) reserveReplies(results []record.Result, bytes int64, arrived 
 	return true
 }
 
-// turn is mutations of large values that are admitted together. All are granted the size of the largest.
+// turn is a group of mutations of large values that are admitted together.
 type turn struct {
-	n       int
-	largest int64
-	// bytes is what they bring and may read, and returned what their replies may hold.
-	bytes, returned int64
+	n        int   // the number of mutations
+	largest  int64 // the largest stored value; each mutation may read that much
+	bytes    int64 // what they take of the write window: their requests, and the values that they may read
+	returned int64 // what they take of the reply memory: the values that their gats return
 }
 
-// planTurn returns the turn of the leading mutations.
+// planTurn takes leading deferred mutations until their reads would exceed turnBytes. It always takes the first.
 func planTurn(ops []record.Op, results []record.Result) (t turn) {
 	var reads, gats int64
 	for ; t.n < len(ops) && awaitsTurn(&results[t.n]); t.n++ {
 		op, largest := &ops[t.n], max(t.largest, int64(results[t.n].Number))
-		if t.n == 0 || !joins(&ops[t.n-1], op) {
+		if t.n == 0 || !sharesRead(&ops[t.n-1], op) {
 			if t.n > 0 && (reads+1)*largest > turnBytes {
 				break
 			}
@@ -137,8 +154,8 @@ func planTurn(ops []record.Op, results []record.Result) (t turn) {
 	return t
 }
 
-// joins reports whether the coordinator writes op together with the mutation before it, and reads their value once.
-func joins(before, op *record.Op) bool {
+// sharesRead reports whether the coordinator merges op with the mutation before it, and so reads their value only once.
+func sharesRead(before, op *record.Op) bool {
 	return (op.Kind == record.AppendTo || op.Kind == record.Prepend) && op.Kind == before.Kind &&
 		!op.Extended() && !before.Extended() && bytes.Equal(op.Key, before.Key)
 }
