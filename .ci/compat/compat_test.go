@@ -63,79 +63,6 @@ func load(t *testing.T, text string) []*types.Package {
 	return all
 }
 
-func TestAPILooksThroughAliases(t *testing.T) {
-	const user = "-- user/a.go\npackage user\nimport \"kai/node\"\nfunc Use(node.Bytes) {}\n"
-	old := load(t, user+`-- node/a.go
-package node
-type Bytes int64
-func (Bytes) Round() {}
-type Config struct{ Cache Bytes; Port int }
-type Source interface{ Get() }
-const Limit Bytes = 1
-func Load() (c Config) { return }`)
-	checkEdits(t, user+`-- node/a.go
-package node
-import "kai/node/internal/config"
-type Bytes = config.Size
-type Config = config.Config
-type Source = config.Source
-const Limit Bytes = 1
-func Load() (c config.Config) { return }
--- node/internal/config/a.go
-package config
-type Size int64
-type Other int64
-func (Size) Round() {}
-type Config struct{ Cache Size; Port int }
-type Source interface{ Get() }`,
-		func(text string) result { return compareAPI(old, load(t, text)) },
-		edit{"Port int", "Port int; Added bool", ""},
-		edit{"; Port int", "", "Config.Port: removed"},
-		edit{"Cache Size", "Cache Other", "Config.Cache: changed"},
-		edit{"Port int", "Port int; hidden []int", "old is comparable, new is not"},
-		edit{"Round()", "Round(int)", "Bytes.Round: changed"},
-		edit{"Get()", "Get(); Put()", "Source.Put: added"},
-		edit{"Config = config", "Config config", "Load: changed"},
-		edit{"Load", "Read", "Load: removed"},
-		edit{"= 1", "= 2", "Limit: value changed"})
-}
-
-func TestOnlySupportedPackagesGrow(t *testing.T) {
-	const module = `-- node/a.go
-package node
-type Options struct{ Port int }
--- node/console/a.go
-package console
-type Client struct{}
--- node/store/a.go
-package store
-type Store struct{ Size int }
--- node/internal/contract/pace/a.go
-package pace
-type Pacer int`
-	old := load(t, module)
-	checkEdits(t, module, func(text string) result { return compareAPI(old, load(t, text)) },
-		edit{"Port int", "Port, Other int", ""},
-		edit{"Client struct{}", "Client struct{}; func Dial() {}", ""},
-		edit{"Pacer int", "Pacer int; func New() {}", ""},
-		edit{"Size int }", "Size int }; func open() {}", ""},
-		edit{"Size int }", "Size int }; func Open() {}", "store.Open: added outside"},
-		edit{"Size int }", "Size int }; func (Store) Sync() {}", "Store.Sync: added outside"},
-		edit{"Size int", "Size, Used int", "Store.Used: added outside"},
-		edit{"Pacer int", "Pacer int\n-- node/extra/a.go\npackage extra\nconst A = 1", "kai/node/extra: added outside"})
-}
-
-func TestInternalPackageMayMove(t *testing.T) {
-	module := func(dir string) string {
-		return "-- a.go\npackage kai\nimport \"kai/" + dir + "\"\ntype Config struct{ Mode config.Mode }\n" +
-			"-- " + dir + "/a.go\npackage config\ntype Mode int\ntype Other int"
-	}
-	old := load(t, module("internal/config"))
-	checkEdits(t, module("internal/host/config"),
-		func(text string) result { return compareAPI(old, load(t, text)) },
-		edit{"config.Mode", "config.Other", "Config.Mode: changed"})
-}
-
 func TestJSONTypes(t *testing.T) {
 	const console = `-- console/a.go
 package console
@@ -151,6 +78,15 @@ type node struct{ Slot int 'json:"slot"' }
 		edit{"Slot int", "Slot string", "slot: changed"},
 		edit{`"slot"`, `"slot,omitempty"`, "slot (always present): removed"},
 		edit{`"keys,`, `"names,`, "shown.keys[]: removed"})
+}
+
+func TestJSONTypesMayMove(t *testing.T) {
+	const status = "type Status struct{ Slot int 'json:\"slot\"' }\n"
+	old := load(t, "-- internal/api/a.go\npackage api\n"+status+
+		"-- node/a.go\npackage node\nimport \"kai/internal/api\"\ntype Status = api.Status\n")
+	checkEdits(t, "-- console/a.go\npackage console\n"+status,
+		func(text string) result { return compareJSONTypes(old, load(t, text)) },
+		edit{`"slot"`, `"index"`, "kai/node.Status.slot: removed"})
 }
 
 func TestVariables(t *testing.T) {

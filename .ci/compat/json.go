@@ -11,25 +11,21 @@ import (
 // JSON is checked twice. Go types show every field, including those that only a rare state produces. Real responses
 // show that each route and command still returns its type.
 
-// compareJSONTypes compares exported types by name. A command's types may be renamed or move to an internal package,
-// so each is compared with the closest type in a command or internal package.
+// compareJSONTypes compares each type with the closest candidate for its successor. A type that other modules can name
+// keeps that name, although it may move to another package. Any other type may also be renamed.
 func compareJSONTypes(old, cur []*types.Package) result {
 	r := result{name: "JSON types"}
-	private := slices.DeleteFunc(declaredTypes(cur), func(t *types.TypeName) bool { return importable(t.Pkg()) })
 	for _, t := range declaredTypes(old) {
-		var candidates []*types.TypeName
-		switch {
-		case len(jsonTags(t.Type())) == 0:
+		public := importable(t.Pkg())
+		if len(jsonTags(t.Type())) == 0 {
 			continue
-		case !importable(t.Pkg()):
-			candidates = private
-		case !t.Exported():
-			continue // stored and wire formats, which the upgrade tests cover
-		default:
-			if same, ok := lookup(cur, t).(*types.TypeName); ok {
-				candidates = append(candidates, same)
-			}
 		}
+		if public && !t.Exported() {
+			continue // stored and wire formats, which the upgrade tests cover
+		}
+		candidates := slices.DeleteFunc(declaredTypes(cur), func(c *types.TypeName) bool {
+			return c.Name() != t.Name() && (public || importable(c.Pkg()))
+		})
 		name := t.Pkg().Path() + "." + t.Name()
 		want := facts{}
 		want.addType(name, t.Type(), nil)

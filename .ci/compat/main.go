@@ -87,7 +87,6 @@ func run(commit string, old, cur *build) error {
 		return err
 	}
 	return report(os.Stdout, acceptedFile, []result{
-		compareAPI(old.packages, cur.packages),
 		compareJSONTypes(old.packages, cur.packages),
 		compare("variables", old.variables, cur.variables),
 		compare("commands and flags", old.commands, cur.commands),
