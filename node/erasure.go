@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/oneline"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/contract/caller"
 )
 
@@ -22,10 +22,10 @@ func (n *node) auditErasure(e caller.Erasure) (restoreTime string) {
 	// Any node may stamp or upload the erasure, and a restore includes whatever is stamped before its time.
 	restoreTime = continuous.FormatTime(n.Time.Earliest().Add(e.Delay))
 
-	kind, action, parameters, did, filter := api.EventFlush, "flush_all", "", "sent `flush_all`", ""
+	kind, action, parameters, did, filter := console.EventFlush, "flush_all", "", "sent `flush_all`", ""
 	switch {
 	case e.Prefix != nil: // it is a part of keys, and those are never logged
-		kind, action, filter = api.EventDeletePrefix, "delete_prefix", " --prefix PREFIX"
+		kind, action, filter = console.EventDeletePrefix, "delete_prefix", " --prefix PREFIX"
 		parameters = fmt.Sprintf("prefix_sha256=%.8x keys=%d", sha256.Sum256(e.Prefix), e.Keys)
 		did = fmt.Sprintf("began to delete keys by prefix (%d found)", e.Keys)
 	case e.Delay > 0:
@@ -43,7 +43,7 @@ func (n *node) auditErasure(e caller.Erasure) (restoreTime string) {
 	if user != "" {
 		who = "User " + user
 	}
-	n.monitor.RecordErasure(api.Event{
+	n.monitor.RecordErasure(console.Event{
 		Kind: kind, User: user, Remote: e.Remote, RestoreTime: restoreTime,
 		Text: fmt.Sprintf("%s at %s %s. With continuous backup, `kai backup restore --missing --time %s%s` undoes it",
 			who, e.Remote, did, restoreTime, filter),

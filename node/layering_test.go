@@ -21,9 +21,11 @@ var layers = []layer{
 	{name: "storage", folders: "node/internal/storage"},
 	{name: "contract", folders: "node/internal/contract"},
 	{name: "security", folders: "node/internal/security"},
+	{name: "console", folders: "node/console"},
+	{name: "users", folders: "node/internal/security/users"},
 	{name: "flight", folders: "node/flight"},
 	{name: "core", separate: true, folders: "node/memcache node/quorum node/replica node/store node/placement " +
-		"node/repair node/peer node/membership node/console backup discovery"},
+		"node/repair node/peer node/membership backup discovery"},
 	{name: "components", folders: "node/internal/data node/internal/bucket node/internal/lifecycle " +
 		"node/internal/ops node/internal/host"},
 	{name: "member", folders: "node/internal/member"},

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/security/users"
 )
 
@@ -28,7 +28,7 @@ func withLimits(limits ...string) string {
 	return text
 }
 
-func (f *userFile) cart() (*users.User, api.UserUsage) {
+func (f *userFile) cart() (*users.User, console.UserUsage) {
 	all := f.Load().All()
 	i := slices.IndexFunc(all, func(u *users.User) bool { return u.Name == "cart" })
 	return all[i], f.Load().Usage()[i]

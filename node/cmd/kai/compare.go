@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kai/node/console"
 	"kai/node/internal/cli/datactl"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/contract/api"
 )
 
 const compareHelp = `Compare the values, flags and expiry times of all keys in memcached and in Kai, while
@@ -49,7 +49,7 @@ type shownComparison struct {
 }
 
 type shownDifference struct {
-	api.KeyName
+	console.KeyName
 	Kind     datactl.Kind `json:"kind"`
 	Repaired bool         `json:"repaired"`
 	Source   string       `json:"source,omitempty"`
@@ -149,7 +149,7 @@ func (a app) showDifferences(steps *stepProgress, asJSON bool, kept *[]shownDiff
 	return func(d datactl.Difference) error {
 		if asJSON {
 			if len(*kept) < maxShownDifferences {
-				*kept = append(*kept, shownDifference{api.NameKey(d.Key), d.Kind, d.Repaired, d.Source})
+				*kept = append(*kept, shownDifference{console.NameKey(d.Key), d.Kind, d.Repaired, d.Source})
 			}
 			return nil
 		}

@@ -12,7 +12,6 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/contract/api"
 )
 
 func (a app) drainCommand() *cobra.Command {
@@ -94,7 +93,7 @@ func (d *draining) ask(ctx context.Context, name string, on, shrink bool) error 
 		if err != nil {
 			return unanswered(err)
 		}
-		n, err := api.FindNode(status.Nodes, name)
+		n, err := console.FindNode(status.Nodes, name)
 		if err != nil {
 			return failed{exitFailure, err}
 		}

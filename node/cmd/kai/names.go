@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/contract/api"
 	"kai/node/membership"
 )
 
@@ -39,7 +38,7 @@ func (p printer) named(names nodeNames) printer {
 // label returns a node's ID with its name.
 func (p printer) label(id string) string { return label(id, p.names[id]) }
 
-func label(id, name string) string { return api.Label(id, membership.CleanName(name)) }
+func label(id, name string) string { return console.Label(id, membership.CleanName(name)) }
 
 // nameCell is a node's name in a table. Its column is the last, because scripts select the others by position.
 func nameCell(name string) string { return orDash(membership.CleanName(name)) }

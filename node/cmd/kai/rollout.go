@@ -12,7 +12,6 @@ import (
 	"kai/node/console"
 	"kai/node/internal/base/amount"
 	"kai/node/internal/cli/kube"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
 )
 
@@ -95,7 +94,7 @@ func whyUnsettled(ctx context.Context, addr string) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w; check that network policies let this Job reach the admin port", err)
-	case s.Reason == api.UnsettledBucket:
+	case s.Reason == console.UnsettledBucket:
 		return kube.ErrBucket
 	case !s.Settled:
 		return fmt.Errorf("%s; run kai settled in that pod for details", s.Reason)

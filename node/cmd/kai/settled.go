@@ -11,7 +11,6 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/contract/api"
 )
 
 // The exit codes that only kai settled has.
@@ -63,7 +62,7 @@ Exit codes:
 // awaitSettled returns the last answer. It reports on stderr what it is waiting for.
 func (a app) awaitSettled(
 	ctx context.Context, client console.Client, timeout, wait time.Duration,
-) (api.Settlement, error) {
+) (console.Settlement, error) {
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	progress := rate.Sometimes{Interval: 10 * time.Second}
@@ -85,17 +84,17 @@ func (a app) awaitSettled(
 	}
 }
 
-func describeUnsettled(s api.Settlement) string {
+func describeUnsettled(s console.Settlement) string {
 	return oneline.Of(fmt.Sprintf("not settled (%s): %s", s.Reason, s.Message), 2000)
 }
 
 func unsettledCode(reason string) int {
 	switch reason {
-	case api.UnsettledNotReady, "":
+	case console.UnsettledNotReady, "":
 		return exitNotReady
-	case api.UnsettledCannotJoin:
+	case console.UnsettledCannotJoin:
 		return exitCannotJoin
-	case api.UnsettledLoading, api.UnsettledRecovering, api.UnsettledReceiving:
+	case console.UnsettledLoading, console.UnsettledRecovering, console.UnsettledReceiving:
 		return exitStarting
 	}
 	return exitUnsettled

@@ -12,7 +12,6 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/timekeeper"
 )
 
@@ -162,7 +161,7 @@ func (p printer) generations(lost int, r console.Recoveries) (facts [][2]string)
 }
 
 // loadingLine leaves a problem to the node's readiness, which reports it too.
-func loadingLine(l api.Loading) string {
+func loadingLine(l console.Loading) string {
 	line := fmt.Sprintf("%d of %d partitions", l.LoadedPartitions, l.Partitions)
 	if l.Bytes > 0 {
 		line += fmt.Sprintf(" (%s of %s)", progress.Size(l.LoadedBytes), progress.Size(l.Bytes))

@@ -6,7 +6,6 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/contract/api"
 )
 
 // maxUnreadyShown bounds the lines with reasons. The table marks all unready nodes.
@@ -23,7 +22,7 @@ func (p printer) troubles(n console.Node, details []console.NodeDetail) (text st
 	case i < 0:
 	case isUnready(details[i]):
 		text += "," + p.bad("unready")
-	case details[i].Silent == api.SilentTimeout:
+	case details[i].Silent == console.SilentTimeout:
 		text += "," + p.bad("unresponsive")
 	}
 	return text

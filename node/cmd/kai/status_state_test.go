@@ -5,16 +5,16 @@ import (
 	"regexp"
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func TestStatusShowsTheStateIfTheNodeReportsOne(t *testing.T) {
 	line := regexp.MustCompile(`(?m)^state +(.*)$`)
-	for want, reported := range map[string]api.Lifecycle{
+	for want, reported := range map[string]console.Lifecycle{
 		"": {}, "serving": {State: "serving"}, "stopping: exiting": {State: "stopping", Reason: "exiting"},
 	} {
 		var out bytes.Buffer
-		app{stdout: &out}.printStatus(api.Status{Lifecycle: reported}, nil)
+		app{stdout: &out}.printStatus(console.Status{Lifecycle: reported}, nil)
 		if got := line.FindStringSubmatch(out.String()); (got == nil) != (want == "") || got != nil && got[1] != want {
 			t.Errorf("want the state %q in:\n%s", want, &out)
 		}

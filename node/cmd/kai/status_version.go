@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strings"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // clusterVersion states the cluster version and what keeps it from rising.
-func (p printer) clusterVersion(v api.ClusterVersion) string {
+func (p printer) clusterVersion(v console.ClusterVersion) string {
 	parts := []string{fmt.Sprint(v.Current)}
 	if v.Current < v.Supported {
 		parts[0] += fmt.Sprintf(" (this node supports %d)", v.Supported)

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 	"kai/node/store"
@@ -47,7 +47,7 @@ type Options struct {
 	Expect     int
 	Membership Membership
 	Store      Store
-	Links      func() []api.Link
+	Links      func() []console.Link
 	// LossAdvice says how a cluster that seems to be lost comes back, or returns nothing. It may be nil.
 	LossAdvice func() string
 	// Recovering reports whether an unattended recovery is under way or awaited. It may be nil.
@@ -75,7 +75,8 @@ type Cluster struct {
 	Unreachable func() int
 	// Unloaded describes partitions that could not be loaded from the initial snapshot or have lost records, if any.
 	Unloaded func() string
-	// Unsettled returns why the cluster cannot spare a node, as in api.Settlement, or nothing. It asks the other nodes.
+	// Unsettled returns why the cluster cannot spare a node, as in console.Settlement, or nothing. It asks the other
+	// nodes.
 	Unsettled func(context.Context) (reason, message string)
 	// Suffering reports whether the node is slow and its own clients suffer. It may be nil.
 	Suffering func() bool
@@ -112,7 +113,7 @@ type position struct {
 // New returns a Machine in state Joining.
 func New(o Options) *Machine {
 	m := &Machine{o: o, changed: make(chan struct{}, 1)}
-	m.current.Store(&position{Facts: Facts{Seal: api.SealOpen}})
+	m.current.Store(&position{Facts: Facts{Seal: console.SealOpen}})
 	m.hold.Store(&hold{released: make(chan struct{})})
 	return m
 }
@@ -158,7 +159,7 @@ func (m *Machine) SetStopping(step string) { m.report(func(f *Facts) { f.Stop = 
 func (m *Machine) Freeze() { m.report(func(f *Facts) { f.Frozen = true }) }
 
 // SetSeal reports the seal state and the suspension that are in force. Either closes the write gate.
-func (m *Machine) SetSeal(state api.SealState, suspended bool) {
+func (m *Machine) SetSeal(state console.SealState, suspended bool) {
 	m.report(func(f *Facts) {
 		if f.Seal, f.Suspended = state, suspended; suspended {
 			f.Joined, f.Resumed = false, true

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func healthy() *fake { return &fake{missing: func() int { return 0 }} }
@@ -22,7 +22,7 @@ func events(f Facts, node *fake) []func(*Machine) {
 		func(m *Machine) { m.Status() },
 		func(m *Machine) { m.SetDraining(!f.Draining) },
 		func(m *Machine) { m.SetStopping("step") },
-		func(m *Machine) { m.SetSeal(api.SealEnded, f.Suspended) },
+		func(m *Machine) { m.SetSeal(console.SealEnded, f.Suspended) },
 	}
 	if !f.Open {
 		all = append(all, node.open, func(m *Machine) { m.SetLoading("is loading") })
@@ -30,13 +30,13 @@ func events(f Facts, node *fake) []func(*Machine) {
 	if f.Stop != "" {
 		all = append(all, (*Machine).Freeze)
 	}
-	if f.Seal != api.SealEnded {
-		all = append(all, func(m *Machine) { m.SetSeal(api.SealOpen, true) })
-		all = append(all, func(m *Machine) { m.SetSeal(api.SealOpen, false) })
+	if f.Seal != console.SealEnded {
+		all = append(all, func(m *Machine) { m.SetSeal(console.SealOpen, true) })
+		all = append(all, func(m *Machine) { m.SetSeal(console.SealOpen, false) })
 	}
-	if f.Seal != api.SealEnded && !f.Suspended {
-		all = append(all, func(m *Machine) { m.SetSeal(api.SealQuiet, false) })
-		all = append(all, func(m *Machine) { m.SetSeal(api.SealSet, false) })
+	if f.Seal != console.SealEnded && !f.Suspended {
+		all = append(all, func(m *Machine) { m.SetSeal(console.SealQuiet, false) })
+		all = append(all, func(m *Machine) { m.SetSeal(console.SealSet, false) })
 	}
 	return all
 }
@@ -104,10 +104,10 @@ func TestDesignNotesDrawTheTable(t *testing.T) {
 func TestGateAndReadinessAgreeWithTheState(t *testing.T) {
 	explore(func(m *Machine) {
 		f, why := m.Facts(), m.Refusal()
-		if want := f.Frozen || f.Suspended || f.Seal != api.SealOpen; m.Closed() != want {
+		if want := f.Frozen || f.Suspended || f.Seal != console.SealOpen; m.Closed() != want {
 			t.Errorf("%+v: the gate is closed: %t", f, m.Closed())
 		}
-		if why == ErrStopping && f.Stop == "" || (why == ErrEnded) != (f.Seal == api.SealEnded) {
+		if why == ErrStopping && f.Stop == "" || (why == ErrEnded) != (f.Seal == console.SealEnded) {
 			t.Errorf("%+v: writes are refused with %q", f, why)
 		}
 		s := m.Status()
@@ -133,8 +133,8 @@ func TestEachTransitionIsLoggedAndObservedOnce(t *testing.T) {
 		for _, event := range []func(){
 			func() { m.SetLoading("is loading: 1 record") }, func() { m.SetLoading("is loading: 2 records") },
 			func() { node.open(m) },
-			func() { m.SetSeal(api.SealOpen, true) }, func() { m.SetSeal(api.SealOpen, true) },
-			func() { m.SetSeal(api.SealOpen, false) },
+			func() { m.SetSeal(console.SealOpen, true) }, func() { m.SetSeal(console.SealOpen, true) },
+			func() { m.SetSeal(console.SealOpen, false) },
 			func() { m.SetStopping("handing over") }, func() { m.SetDraining(true) }, m.Freeze,
 		} {
 			event()
@@ -161,7 +161,7 @@ func TestIllegalTransitionIsLoggedAndMade(t *testing.T) {
 
 func TestGateDoesNotAllocate(t *testing.T) {
 	m := healthy().machine(nil)
-	for _, state := range []api.SealState{api.SealOpen, api.SealSet} {
+	for _, state := range []console.SealState{console.SealOpen, console.SealSet} {
 		m.SetSeal(state, false)
 		if n := testing.AllocsPerRun(10, func() { _ = m.Refusal() }); n > 0 {
 			t.Errorf("%s: %v allocations", state, n)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/topology"
 	"kai/node/store"
 )
@@ -29,7 +29,7 @@ const SocketLost = "clients cannot connect to the Unix socket"
 type Status struct {
 	Facts
 	// Lifecycle is the state and its reason.
-	Lifecycle api.Lifecycle
+	Lifecycle console.Lifecycle
 	// Reasons say why the node is not Ready, or what it cannot do although it is.
 	Ready   bool
 	Reasons []string
@@ -47,9 +47,9 @@ type Status struct {
 }
 
 // Describe returns the state in the form of the HTTP API.
-func (f Facts) Describe() api.Lifecycle {
+func (f Facts) Describe() console.Lifecycle {
 	state, reason := f.State()
-	return api.Lifecycle{State: string(state), Reason: reason}
+	return console.Lifecycle{State: string(state), Reason: reason}
 }
 
 // Status examines the node. A node that is found ready enters Serving before Status returns, so no caller sees a ready
@@ -87,7 +87,7 @@ func (m *Machine) Ready() (ready bool, reasons []string) {
 	return s.Ready, s.Reasons
 }
 
-// Bootstrapped is the value of api.Cluster.Founding that scripts wait for.
+// Bootstrapped is the value of console.Cluster.Founding that scripts wait for.
 const Bootstrapped = "founded"
 
 // Bootstrap describes what a node whose data path is not open waits for.
@@ -174,7 +174,7 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 		reasons = append(reasons, SlowReason)
 	}
 	switch state, _ := s.State(); {
-	case s.Seal == api.SealEnded:
+	case s.Seal == console.SealEnded:
 		reasons = append(reasons, "this node's cluster has ended, and will not serve again")
 	case state == Sealed:
 		reasons = append(reasons, "this node is sealed and refuses writes")

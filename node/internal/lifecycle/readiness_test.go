@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/ring"
 	"kai/node/store"
 )
@@ -16,7 +16,7 @@ import (
 // fake is a node's surroundings. Its stored values survive a restart.
 type fake struct {
 	view    ring.View
-	links   []api.Link
+	links   []console.Link
 	meta    map[string][]byte
 	missing func() int // partitions without a quorum, of 64
 	lacking string
@@ -45,7 +45,7 @@ func (f *fake) PutMeta(name string, value []byte, done interface{ Committed(erro
 
 func (f *fake) machine(observe func(Transition)) *Machine {
 	return New(Options{
-		Membership: f, Store: f, Links: func() []api.Link { return f.links }, OnTransition: observe,
+		Membership: f, Store: f, Links: func() []console.Link { return f.links }, OnTransition: observe,
 		Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
 	})
 }
@@ -84,7 +84,7 @@ func (f *fake) wantLogged(t *testing.T, counts map[string]int) {
 }
 
 func TestReadinessAcrossRestarts(t *testing.T) {
-	f := &fake{links: []api.Link{{Node: "2", Up: false}}}
+	f := &fake{links: []console.Link{{Node: "2", Up: false}}}
 	for _, start := range []struct {
 		name      string
 		missing   int

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // State is a state of a node. The values are part of the HTTP API.
@@ -70,7 +70,7 @@ type Facts struct {
 	// Frozen is set once a stopping node refuses writes for its final snapshot.
 	Frozen bool
 	// Seal is the seal state that is in force.
-	Seal api.SealState
+	Seal console.SealState
 	// Suspended is set from the start of a hibernation until this node's disk resumes.
 	Suspended bool
 }
@@ -82,16 +82,16 @@ func (f Facts) loadFails() bool { return strings.Contains(f.Progress, "cannot ")
 // node that is stopping. The one that restricts clients most comes first.
 func (f Facts) State() (state State, reason string) {
 	switch {
-	case f.Seal == api.SealEnded:
+	case f.Seal == console.SealEnded:
 		return Sealed, "the cluster has ended; after a hibernation or an unattended recovery the node joins the " +
 			"next generation by itself, otherwise stop it and empty its data directory"
 	case f.Suspended && f.Stop != "":
 		return Hibernating, f.Stop
 	case f.Suspended:
 		return Hibernating, "waiting for enough old nodes, or any empty node, to resume the cluster"
-	case f.Seal == api.SealQuiet:
+	case f.Seal == console.SealQuiet:
 		return Sealed, "refusing client writes before a seal; to cancel, run kai backup seal --undo"
-	case f.Seal == api.SealSet:
+	case f.Seal == console.SealSet:
 		return Sealed, "the replica accepts no writes; to cancel, run kai backup seal --undo"
 	case f.Stop != "" || f.Frozen:
 		return Stopping, f.Stop
@@ -127,7 +127,7 @@ var (
 // refusal returns why client writes are refused, or nil. A stopping node accepts them until it freezes.
 func (f Facts) refusal() error {
 	switch state, _ := f.State(); {
-	case f.Seal == api.SealEnded:
+	case f.Seal == console.SealEnded:
 		return ErrEnded
 	case state == Sealed:
 		return ErrSealing

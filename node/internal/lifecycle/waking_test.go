@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // waking is a node that has just started, and what can happen to it.
@@ -37,13 +37,13 @@ func TestRequestsAreHeldWhileTheNodeWakes(t *testing.T) {
 		{"its peers open later", func(w *waking) { w.peersLate.Store(true); w.open() },
 			func(w *waking) { w.peersLate.Store(false) }, later, true},
 		{"a quorum stays away", func(w *waking) { w.missing.Store(1); w.open() }, nothing, quorumGrace, true},
-		{"its disk resumes", func(w *waking) { w.SetSeal(api.SealOpen, true); w.open() },
-			func(w *waking) { w.SetSeal(api.SealOpen, false) }, later, true},
+		{"its disk resumes", func(w *waking) { w.SetSeal(console.SealOpen, true); w.open() },
+			func(w *waking) { w.SetSeal(console.SealOpen, false) }, later, true},
 		{"it waits for an operator", func(w *waking) { w.blocked.Store(true) }, nothing, 0, false},
 		{"it turns out to need one", nothing, func(w *waking) { w.blocked.Store(true) }, later, false},
 		{"its load fails", nothing, func(w *waking) { w.SetLoading("cannot load snapshot s") }, later, false},
 		{"it is stopped", nothing, func(w *waking) { w.SetStopping("exiting") }, later, false},
-		{"it is sealed", func(w *waking) { w.SetSeal(api.SealEnded, false) }, nothing, 0, false},
+		{"it is sealed", func(w *waking) { w.SetSeal(console.SealEnded, false) }, nothing, 0, false},
 		{"its load is retried", func(w *waking) {
 			w.SetLoading("cannot load snapshot s")
 			synctest.Wait()
@@ -52,7 +52,7 @@ func TestRequestsAreHeldWhileTheNodeWakes(t *testing.T) {
 		{"it hibernates after it has served", func(w *waking) {
 			w.open()
 			synctest.Wait()
-			w.SetSeal(api.SealOpen, true)
+			w.SetSeal(console.SealOpen, true)
 		}, nothing, 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -1,7 +1,7 @@
 package member
 
 import (
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/ops/admin"
 )
@@ -10,7 +10,7 @@ func (m *Member) newAdmin() *admin.Admin {
 	cfg := m.cfg
 	return admin.New(admin.Options{
 		Self: m.self, Version: m.o.Version, Started: m.started, Now: m.clocks.Now, ClusterTime: m.clocks.Cluster,
-		Configured: api.Cluster{
+		Configured: console.Cluster{
 			Name: cfg.Cluster, Quorum: cfg.Quorum.String(), Partitions: cfg.Partitions, VNodes: cfg.VNodes,
 		},
 		Durability: cfg.Durability.String(), CacheBytes: int64(cfg.CacheBytes),

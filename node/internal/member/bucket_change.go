@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
@@ -145,7 +145,7 @@ func (m *Member) unsettledByBucket(ctx context.Context) (reason, message string)
 		return "", ""
 	}
 	if conflict := m.keyConflict(); conflict != "" && !m.opensNewestSnapshot(ctx) {
-		return api.UnsettledBucket, "this node cannot back up, because " + conflict
+		return console.UnsettledBucket, "this node cannot back up, because " + conflict
 	}
 	opening, cancel := context.WithTimeout(ctx, bucketChangeTimeout)
 	defer cancel()
@@ -161,7 +161,7 @@ func (m *Member) unsettledByBucket(ctx context.Context) (reason, message string)
 		mayWork := peer.Err != nil || !peer.Value.Failing
 		worksThere := peer.Node != m.self && peer.Value.Answers && !wrong
 		if mayDiffer && (wrong || mayWork) || worksThere {
-			return api.UnsettledBucket, fmt.Sprintf("this node cannot back up to its KAI_BACKUP_URL; "+
+			return console.UnsettledBucket, fmt.Sprintf("this node cannot back up to its KAI_BACKUP_URL; "+
 				"compare it and the credentials with those of node %s: %v", peer.Node, err)
 		}
 	}

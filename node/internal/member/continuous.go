@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/limits"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/replica"
@@ -127,7 +127,7 @@ func (d *DataPath) purgeAge() time.Duration {
 }
 
 // BackupStatus returns nil without a bucket.
-func (d *DataPath) BackupStatus() *api.Backup {
+func (d *DataPath) BackupStatus() *console.Backup {
 	status := d.Continuous.Describe(d.Archiver.Status())
 	if status != nil {
 		status.PossibleLoss = d.recoverer.Unacknowledged()

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
@@ -72,7 +72,7 @@ type survivor struct {
 	d *DataPath
 }
 
-func (s survivor) Lost() api.Recovery { return s.d.Topology.Lost() }
+func (s survivor) Lost() console.Recovery { return s.d.Topology.Lost() }
 
 func (s survivor) Upgraded() bool { return s.m.upgrade.Reached(upgrade.V3)() }
 

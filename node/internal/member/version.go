@@ -3,7 +3,7 @@ package member
 import (
 	"context"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/upgrade"
 )
 
@@ -21,9 +21,9 @@ func (m *Member) watchVersion(ctx context.Context, d *DataPath, founder bool) er
 	return err
 }
 
-func (m *Member) versionStatus() *api.ClusterVersion {
+func (m *Member) versionStatus() *console.ClusterVersion {
 	s := m.upgrade.State()
-	status := &api.ClusterVersion{Current: int(s.Version), Supported: int(upgrade.Latest)}
+	status := &console.ClusterVersion{Current: int(s.Version), Supported: int(upgrade.Latest)}
 	for _, id := range s.Held {
 		status.HeldBy = append(status.HeldBy, string(id))
 	}

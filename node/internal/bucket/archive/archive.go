@@ -15,8 +15,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/api"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -92,9 +92,9 @@ type Archiver struct {
 	leave    sync.Once
 	workers  sync.WaitGroup
 	warnings [problemKinds]rate.Sometimes
-	drill    atomic.Pointer[api.Drill]
+	drill    atomic.Pointer[console.Drill]
 
-	inherited       atomic.Pointer[api.Inherited]
+	inherited       atomic.Pointer[console.Inherited]
 	originCompleted atomic.Pointer[time.Time] // of the initial snapshot, once it was needed
 	gapEnd          atomic.Pointer[time.Time] // see RequireSnapshot
 

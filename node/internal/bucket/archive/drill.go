@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/contract/api"
 )
 
 // maxDrillText bounds the texts of a drill's result, which any writer of the bucket can set.
@@ -24,8 +24,8 @@ func (a *Archiver) observeDrill(ctx context.Context, b *backup.Bucket) {
 }
 
 // DescribeDrill converts the result of a drill for the admin API.
-func DescribeDrill(d *backup.Drill) *api.Drill {
-	return &api.Drill{
+func DescribeDrill(d *backup.Drill) *console.Drill {
+	return &console.Drill{
 		At: d.At, OK: d.Error == "", Records: d.Records,
 		Snapshot: oneline.Of(d.Snapshot, maxDrillText), Error: oneline.Of(d.Error, maxDrillText),
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/ring"
 )
 
@@ -25,7 +25,7 @@ func (a *Archiver) origin() backup.Origin {
 
 // findInherited returns the origin's snapshot if it is known to be complete and the cluster's newest. Once the cluster
 // has had one of its own, tombstones may have been purged, so the origin cannot replace that. It follows observe.
-func (a *Archiver) findInherited(ctx context.Context, b *backup.Bucket) *api.Inherited {
+func (a *Archiver) findInherited(ctx context.Context, b *backup.Bucket) *console.Inherited {
 	s := a.catalog.Sources()
 	if s.Origin == "" || !a.health.lost.IsZero() {
 		return nil
@@ -33,7 +33,7 @@ func (a *Archiver) findInherited(ctx context.Context, b *backup.Bucket) *api.Inh
 	if complete, _ := backup.IsComplete(ctx, b, s.Base.Snapshot); !complete { // the catalog reads a manifest only once
 		return nil
 	}
-	return &api.Inherited{Snapshot: s.Base.Snapshot, Cut: s.Base.Cut.UTC().Truncate(time.Second)}
+	return &console.Inherited{Snapshot: s.Base.Snapshot, Cut: s.Base.Cut.UTC().Truncate(time.Second)}
 }
 
 // AwaitsFirstSnapshot reports whether the cluster started from a snapshot, and its first scheduled one is not known to

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // problem identifies an activity whose last failure is reported until it succeeds. Status shows the first one.
@@ -78,11 +78,11 @@ func (a *Archiver) NewestName() string {
 }
 
 // Status describes the node's backups. It returns nil for a nil Archiver, which stands for a node without a bucket.
-func (a *Archiver) Status() *api.Backup {
+func (a *Archiver) Status() *console.Backup {
 	if a == nil {
 		return nil
 	}
-	s := &api.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load(), Key: a.WriteKey()}
+	s := &console.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load(), Key: a.WriteKey()}
 	if newest := a.Newest().UTC().Truncate(time.Second); !newest.IsZero() {
 		s.Newest = &newest
 	} else {

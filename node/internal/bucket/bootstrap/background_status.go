@@ -6,16 +6,16 @@ import (
 	"fmt"
 
 	"kai/backup"
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/store"
 )
 
 // Status returns nil unless the load is under way.
-func (b *Background) Status() *api.Loading {
+func (b *Background) Status() *console.Loading {
 	if b == nil || !b.loading.Load() {
 		return nil
 	}
-	s := &api.Loading{Snapshot: b.o.Founding.Snapshot, Partitions: len(b.partitions), Problem: b.Reason()}
+	s := &console.Loading{Snapshot: b.o.Founding.Snapshot, Partitions: len(b.partitions), Problem: b.Reason()}
 	l := b.leaves.Load()
 	for _, p := range b.partitions {
 		var bytes int64

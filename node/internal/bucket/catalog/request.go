@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 )
 
@@ -20,7 +20,7 @@ func Timestamp() string { return time.Now().UTC().Format("20060102T150405Z") }
 func ManualName() string { return "manual-" + Timestamp() }
 
 // CheckTakesSnapshots explains why the node with that status would not take a snapshot, or returns nil.
-func CheckTakesSnapshots(ctx context.Context, b *backup.Bucket, st api.Status) error {
+func CheckTakesSnapshots(ctx context.Context, b *backup.Bucket, st console.Status) error {
 	switch {
 	case st.Cluster.ID == "":
 		return fmt.Errorf("%w: %s", cluster.ErrNotBootstrapped, st.Cluster.Founding)
@@ -40,7 +40,7 @@ func CheckTakesSnapshots(ctx context.Context, b *backup.Bucket, st api.Status) e
 
 // NewBegin describes a snapshot with the nodes' clock and key, which may differ from this machine's. For old nodes
 // that report neither, it falls back to this machine's.
-func NewBegin(b *backup.Bucket, st api.Status, name string) backup.Begin {
+func NewBegin(b *backup.Bucket, st console.Status, name string) backup.Begin {
 	return backup.Begin{
 		Cluster: st.Cluster.ID, Snapshot: name, Partitions: st.Cluster.Partitions, Leaves: archive.Leaves,
 		Cut: cmp.Or(st.ClusterTime, st.Now), Key: NodesKey(b, st),
@@ -48,7 +48,7 @@ func NewBegin(b *backup.Bucket, st api.Status, name string) backup.Begin {
 }
 
 // NodesKey returns the ID of the key that the nodes encrypt with.
-func NodesKey(b *backup.Bucket, st api.Status) string {
+func NodesKey(b *backup.Bucket, st console.Status) string {
 	if st.Now.IsZero() || st.Backup == nil {
 		return b.Key.ID()
 	}

@@ -11,9 +11,9 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/api"
 )
 
 const (
@@ -34,7 +34,7 @@ type ViewOptions struct {
 	URL      string
 	Interval time.Duration
 	// Status is the node's own status. It must not block.
-	Status func() api.Status
+	Status func() console.Status
 	// Bucket and Poll are called only once Status reports backups. Poll makes the node look for new snapshots.
 	Bucket archive.Opener
 	Poll   func()
@@ -65,11 +65,11 @@ type View struct {
 // listing is one complete reading of the bucket. It is never modified.
 type listing struct {
 	at        time.Time
-	snapshots []api.Snapshot
+	snapshots []console.Snapshot
 	omitted   int
-	windows   []api.RestoreWindow
-	verify    *api.Verify
-	drill     *api.Drill
+	windows   []console.RestoreWindow
+	verify    *console.Verify
+	drill     *console.Drill
 }
 
 // NewView returns a View. The caller runs it.
@@ -125,7 +125,7 @@ func (v *View) read(ctx context.Context) (l listing, err error) {
 	l = v.describe(infos, st.Backup)
 	// An unreadable result is left out, so that it does not hide the snapshots. The archiver reports it for a drill.
 	if verified, _ := backup.LastVerified(ctx, b); verified != nil {
-		l.verify = &api.Verify{
+		l.verify = &console.Verify{
 			At: verified.At, OK: verified.Error == "", Snapshot: v.clean(verified.Snapshot),
 			ReadData: verified.ReadData, Records: verified.Records, Error: v.clean(verified.Error),
 		}
@@ -160,7 +160,7 @@ func (v *View) findAncestors(ctx context.Context, b *backup.Bucket, own string, 
 	return nil
 }
 
-func recoveryPoint(b *api.Backup) time.Time {
+func recoveryPoint(b *console.Backup) time.Time {
 	if b.RecoveryPoint == nil {
 		return time.Time{}
 	}
@@ -194,7 +194,7 @@ var (
 )
 
 // unavailable explains why the node cannot use a bucket, or returns nil.
-func (v *View) unavailable(st api.Status) error {
+func (v *View) unavailable(st console.Status) error {
 	switch {
 	case v.o.URL == "":
 		return errNoBucket
@@ -205,27 +205,27 @@ func (v *View) unavailable(st api.Status) error {
 }
 
 // Backups implements console.BackupManager.
-func (v *View) Backups(ctx context.Context) api.Backups {
+func (v *View) Backups(ctx context.Context) console.Backups {
 	st := v.o.Status()
-	b := api.Backups{
-		NodeID: st.NodeID, State: api.BucketLoading, URL: publicURL(v.o.URL), Cluster: st.Cluster.ID,
-		Snapshots: []api.Snapshot{}, Windows: []api.RestoreWindow{},
+	b := console.Backups{
+		NodeID: st.NodeID, State: console.BucketLoading, URL: publicURL(v.o.URL), Cluster: st.Cluster.ID,
+		Snapshots: []console.Snapshot{}, Windows: []console.RestoreWindow{},
 	}
 	if err := v.unavailable(st); err != nil {
 		if b.Error = err.Error(); errors.Is(err, errNoBucket) {
-			b.State = api.BucketNone
+			b.State = console.BucketNone
 		}
 		return b
 	}
 	l, err := v.current(ctx)
 	switch {
 	case err != nil:
-		b.State = api.BucketUnreachable
+		b.State = console.BucketUnreachable
 		b.Error = v.clean(err.Error()) + "; check KAI_BACKUP_URL, and the node's credentials and network"
 	case l.at.IsZero():
 		b.Error = "the node is reading the bucket"
 	default:
-		b.State = api.BucketOK
+		b.State = console.BucketOK
 	}
 	b.Listed, b.Omitted, b.Verify, b.Drill = l.at, l.omitted, l.verify, l.drill
 	b.Snapshots, b.Windows = append(b.Snapshots, l.snapshots...), append(b.Windows, l.windows...)
@@ -235,7 +235,7 @@ func (v *View) Backups(ctx context.Context) api.Backups {
 		b.Next = archive.Slot(st.Now, v.o.Interval).Add(v.o.Interval)
 	}
 	for i := range b.Snapshots {
-		if s := &b.Snapshots[i]; s.State == api.SnapshotInProgress && strings.Contains(st.Backup.LastError, s.ID) {
+		if s := &b.Snapshots[i]; s.State == console.SnapshotInProgress && strings.Contains(st.Backup.LastError, s.ID) {
 			s.Error = b.LastError
 		}
 	}
@@ -243,13 +243,13 @@ func (v *View) Backups(ctx context.Context) api.Backups {
 }
 
 // StartSnapshot implements console.BackupManager.
-func (v *View) StartSnapshot(ctx context.Context, confirm string) (api.SnapshotStart, error) {
+func (v *View) StartSnapshot(ctx context.Context, confirm string) (console.SnapshotStart, error) {
 	st := v.o.Status()
 	if err := v.unavailable(st); err != nil {
-		return api.SnapshotStart{}, err
+		return console.SnapshotStart{}, err
 	}
 	if confirm != st.Cluster.Name {
-		return api.SnapshotStart{}, fmt.Errorf("confirm must be this cluster's name, %q", st.Cluster.Name)
+		return console.SnapshotStart{}, fmt.Errorf("confirm must be this cluster's name, %q", st.Cluster.Name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -265,7 +265,7 @@ func (v *View) StartSnapshot(ctx context.Context, confirm string) (api.SnapshotS
 	return result, nil
 }
 
-func (v *View) start(ctx context.Context) (result api.SnapshotStart, err error) {
+func (v *View) start(ctx context.Context) (result console.SnapshotStart, err error) {
 	select {
 	case v.starting <- struct{}{}:
 		defer func() { <-v.starting }()

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/contract/api"
 )
 
 var states = map[string]string{
-	StateComplete:   api.SnapshotComplete,
-	StateInProgress: api.SnapshotInProgress,
-	StateExpired:    api.SnapshotExpired,
-	StateUnreadable: api.SnapshotUnreadable,
+	StateComplete:   console.SnapshotComplete,
+	StateInProgress: console.SnapshotInProgress,
+	StateExpired:    console.SnapshotExpired,
+	StateUnreadable: console.SnapshotUnreadable,
 }
 
 // kinds recognizes the names that Kai gives to snapshots. Any other was chosen by an operator.
@@ -38,7 +38,7 @@ func kindOf(snapshot string) string {
 	return "manual"
 }
 
-func (v *View) describe(infos []Info, status *api.Backup) listing {
+func (v *View) describe(infos []Info, status *console.Backup) listing {
 	l := listing{at: time.Now().UTC(), omitted: max(0, len(infos)-maxSnapshots)}
 	for i, s := range infos[l.omitted:] {
 		origin := status.Inherited != nil && s.Snapshot == status.Inherited.Snapshot
@@ -48,7 +48,7 @@ func (v *View) describe(infos []Info, status *api.Backup) listing {
 		if v.ancestors[s.Cluster] && s.State == StateInProgress { // its nodes are gone
 			s.State = StateExpired
 		}
-		l.snapshots = append(l.snapshots, api.Snapshot{
+		l.snapshots = append(l.snapshots, console.Snapshot{
 			ID: v.clean(s.Snapshot), State: states[s.State], Kind: kindOf(s.Snapshot), Cluster: v.clean(s.Cluster),
 			Cut: s.Cut, Completed: s.Completed, Partitions: s.Partitions, PartitionsDone: s.Done,
 			Records: s.Records, RecordsExact: s.Exact, Bytes: s.Bytes, Uploaded: s.Uploaded, Error: v.clean(s.Error),
@@ -57,7 +57,7 @@ func (v *View) describe(infos []Info, status *api.Backup) listing {
 	}
 	windows := Windows(infos)
 	for _, w := range windows[max(0, len(windows)-maxSnapshots):] {
-		l.windows = append(l.windows, api.RestoreWindow{From: w.From.UTC(), Until: w.Until.UTC()})
+		l.windows = append(l.windows, console.RestoreWindow{From: w.From.UTC(), Until: w.Until.UTC()})
 	}
 	return l
 }

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/api"
 )
 
 const secretURL = "s3://user:secret@bucket?prefix=kai/&endpoint=https://user:secret@host"
@@ -44,9 +44,9 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 		f := &fixture{}
 		f.View = NewView(ViewOptions{
 			URL: secretURL, Interval: time.Hour, Poll: func() {},
-			Status: func() (st api.Status) {
-				f.change(func() { st.Backup = &api.Backup{LastError: f.lastError} })
-				st.Now, st.Cluster = time.Now(), api.Cluster{ID: "c", Name: "kai", Generation: 1, Partitions: 4}
+			Status: func() (st console.Status) {
+				f.change(func() { st.Backup = &console.Backup{LastError: f.lastError} })
+				st.Now, st.Cluster = time.Now(), console.Cluster{ID: "c", Name: "kai", Generation: 1, Partitions: 4}
 				return st
 			},
 			Bucket: func(ctx context.Context) (_ *backup.Bucket, err error) {
@@ -70,7 +70,7 @@ func TestViewersShareOneReadOfASlowBucket(t *testing.T) {
 		var viewers sync.WaitGroup
 		for range 20 {
 			viewers.Go(func() {
-				if b := f.Backups(t.Context()); b.State != api.BucketLoading {
+				if b := f.Backups(t.Context()); b.State != console.BucketLoading {
 					t.Errorf("during the first read: %+v", b)
 				}
 			})
@@ -78,7 +78,7 @@ func TestViewersShareOneReadOfASlowBucket(t *testing.T) {
 		viewers.Wait()
 		time.Sleep(2 * f.delay)
 		b := f.Backups(t.Context())
-		if next := time.Now().Truncate(time.Hour).Add(time.Hour); b.State != api.BucketOK || !b.Next.Equal(next) {
+		if next := time.Now().Truncate(time.Hour).Add(time.Hour); b.State != console.BucketOK || !b.Next.Equal(next) {
 			t.Errorf("after it: %+v", b)
 		}
 		if time.Sleep(time.Hour); f.opens.Load() != 1 {
@@ -94,7 +94,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 		}
 		first, err := f.StartSnapshot(t.Context(), "kai")
 		if s := f.Backups(t.Context()).Snapshots; err != nil || !first.Started || len(s) != 1 ||
-			s[0].ID != first.Snapshot || s[0].State != api.SnapshotInProgress || s[0].Kind != "manual" {
+			s[0].ID != first.Snapshot || s[0].State != console.SnapshotInProgress || s[0].Kind != "manual" {
 			t.Fatalf("%+v, %v; listed: %+v", first, err, s)
 		}
 		time.Sleep(time.Minute)
@@ -109,7 +109,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 		time.Sleep(archive.Patience)
 		later, err := f.StartSnapshot(t.Context(), "kai")
 		s := f.Backups(t.Context()).Snapshots
-		if err != nil || !later.Started || s[0].State != api.SnapshotExpired {
+		if err != nil || !later.Started || s[0].State != console.SnapshotExpired {
 			t.Errorf("after it has expired: %+v, %v; listed: %+v", later, err, s)
 		}
 	})
@@ -128,7 +128,7 @@ func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
 		})
 		time.Sleep(minAge)
 		b := f.Backups(t.Context())
-		if b.State != api.BucketUnreachable || len(b.Snapshots) != 1 || !b.Listed.Equal(before.Listed) ||
+		if b.State != console.BucketUnreachable || len(b.Snapshots) != 1 || !b.Listed.Equal(before.Listed) ||
 			b.URL != "s3://bucket/kai/" || !strings.Contains(b.Error, "refused") {
 			t.Errorf("%+v", b)
 		}
@@ -140,10 +140,10 @@ func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
 }
 
 func TestNodeWithoutABucket(t *testing.T) {
-	v := NewView(ViewOptions{Status: func() api.Status { return api.Status{} }})
+	v := NewView(ViewOptions{Status: func() console.Status { return console.Status{} }})
 	_, err := v.StartSnapshot(t.Context(), "kai")
 	b := v.Backups(t.Context())
-	if b.State != api.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
+	if b.State != console.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
 		t.Errorf("%+v, %v", b, err)
 	}
 }
@@ -176,7 +176,9 @@ func TestSnapshotsOfEarlierGenerationsAreInherited(t *testing.T) {
 			if err == nil && cluster < "c" {
 				_, err = backup.Seal(ctx, b, "kai", backup.Sealed{Generation: founded.Generation, Cluster: cluster})
 			}
-			st := api.Status{Now: time.Now(), Cluster: api.Cluster{ID: cluster, Partitions: 4}, Backup: &api.Backup{}}
+			st := console.Status{
+				Now: time.Now(), Cluster: console.Cluster{ID: cluster, Partitions: 4}, Backup: &console.Backup{},
+			}
 			if err == nil {
 				err = Announce(ctx, b, NewBegin(b, st, cluster), archive.Patience)
 			}
@@ -200,8 +202,8 @@ func TestTheLogExtendsAnInheritedSnapshot(t *testing.T) {
 	point := completed.Add(time.Hour)
 	l := NewView(ViewOptions{}).describe(
 		[]Info{{Snapshot: "s", State: StateComplete, Cluster: "other", Completed: completed}},
-		&api.Backup{Inherited: &api.Inherited{Snapshot: "s"}, RecoveryPoint: &point})
-	want := api.RestoreWindow{From: completed, Until: point}
+		&console.Backup{Inherited: &console.Inherited{Snapshot: "s"}, RecoveryPoint: &point})
+	want := console.RestoreWindow{From: completed, Until: point}
 	if !l.snapshots[0].Inherited || len(l.windows) != 1 || l.windows[0] != want {
 		t.Errorf("%+v", l)
 	}

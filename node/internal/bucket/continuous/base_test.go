@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func TestLogThatHasNotBegunIsReported(t *testing.T) {
@@ -32,11 +32,11 @@ func TestLogThatHasNotBegunIsReported(t *testing.T) {
 				})
 				go func() { _ = l.Run(t.Context()) }()
 				time.Sleep(c.patience)
-				if s := l.Describe(new(api.Backup)); s.LastError != "" {
+				if s := l.Describe(new(console.Backup)); s.LastError != "" {
 					t.Errorf("the log has had no time to begin, but reports %q", s.LastError)
 				}
 				time.Sleep(2 * time.Second)
-				if s := l.Describe(new(api.Backup)); !strings.Contains(s.LastError, errNoBase.Error()) {
+				if s := l.Describe(new(console.Backup)); !strings.Contains(s.LastError, errNoBase.Error()) {
 					t.Errorf("the log reports %q", s.LastError)
 				}
 			})

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // report records the outcome of a round.
@@ -76,7 +76,7 @@ func (l *Log) LimitPurge(age time.Duration) time.Duration {
 }
 
 // Describe adds to a node's backup status, unless l is nil.
-func (l *Log) Describe(s *api.Backup) *api.Backup {
+func (l *Log) Describe(s *console.Backup) *console.Backup {
 	if l == nil {
 		return s
 	}

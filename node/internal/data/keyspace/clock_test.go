@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/memcache"
 )
 
@@ -14,7 +14,8 @@ func TestAnUncheckedClockJudgesNoExpiry(t *testing.T) {
 		expiring := oldValue
 		expiring.Expiry = 2
 		for _, mode := range modes {
-			_, err := f.a.restorer().RestoreWith(t.Context(), api.RestoreOptions{Mode: mode}, oneRecord("k", expiring))
+			o := console.RestoreOptions{Mode: mode}
+			_, err := f.a.restorer().RestoreWith(t.Context(), o, oneRecord("k", expiring))
 			if err == nil || !strings.Contains(err.Error(), whyUnchecked) {
 				t.Errorf("a restore in mode %s has returned %v", mode, err)
 			}

@@ -13,9 +13,9 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
+	"kai/node/console"
 	"kai/node/flight"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/session"
 	"kai/node/record"
@@ -45,25 +45,25 @@ type Restorer struct {
 func (to Restorer) MaxRecord() int { return to.Keys.opts.MaxValueBytes + record.Overhead }
 
 // Restore implements console.Restorer.
-func (to Restorer) Restore(ctx context.Context, overwrite bool, next recordReader) (api.Restoration, error) {
-	opts := api.RestoreOptions{Mode: api.RestoreMerge}
+func (to Restorer) Restore(ctx context.Context, overwrite bool, next recordReader) (console.Restoration, error) {
+	opts := console.RestoreOptions{Mode: console.RestoreMerge}
 	if overwrite {
-		opts.Mode = api.RestoreOverwrite
+		opts.Mode = console.RestoreOverwrite
 	}
 	return to.RestoreWith(ctx, opts, next)
 }
 
 // RestoreWith implements console.SelectiveRestorer. Each record is written by an ordinary consensus round.
 func (to Restorer) RestoreWith(
-	ctx context.Context, opts api.RestoreOptions, next recordReader,
-) (api.Restoration, error) {
+	ctx context.Context, opts console.RestoreOptions, next recordReader,
+) (console.Restoration, error) {
 	k := to.Keys
 	c, err := k.writable()
 	if err != nil {
-		return api.Restoration{}, err
+		return console.Restoration{}, err
 	}
 	ctx, finish := flight.Work(ctx, "restore", "", nil, attribute.String("kai.node.id", string(k.opts.Self)),
-		attribute.Bool("kai.overwrite", opts.Mode == api.RestoreOverwrite))
+		attribute.Bool("kai.overwrite", opts.Mode == console.RestoreOverwrite))
 	s := to.Open(session.Client{})
 	defer s.Close()
 	execute := func(ops []record.Op, results []record.Result) time.Duration { return session.Complete(s, ops, results) }
@@ -82,8 +82,8 @@ func (to Restorer) RestoreWith(
 // restore is one restore request.
 type restore struct {
 	retrier
-	mode       api.RestoreMode
-	counts     api.Restoration
+	mode       console.RestoreMode
+	counts     console.Restoration
 	partitions int
 }
 
@@ -99,7 +99,7 @@ func (r *restore) run(ctx context.Context, next recordReader) error {
 			return err
 		}
 	}
-	if r.mode == api.RestoreMerge {
+	if r.mode == console.RestoreMerge {
 		return nil // a merge that arrives late loses against any later write
 	}
 	return r.awaitInFlight(ctx)
@@ -125,7 +125,7 @@ func (r *restore) readBatch(ctx context.Context, next recordReader) (ops []recor
 		if err != nil {
 			return nil, err
 		}
-		if op.Kind == record.Bury && r.mode == api.RestoreMissing {
+		if op.Kind == record.Bury && r.mode == console.RestoreMissing {
 			r.counts.Dead++ // this mode never deletes
 			continue
 		}
@@ -151,7 +151,7 @@ func (r *restore) operation(ctx context.Context, key, enc []byte) (op record.Op,
 	op = record.Op{Kind: record.Bury, Key: key}
 	field.SetRestoredVersion(&op, rec.Version)
 	live := rec.Live(uint32(opts.Wall().Unix()))
-	if r.mode == api.RestoreOverwrite && (live || rec.Kind == record.Tombstone) {
+	if r.mode == console.RestoreOverwrite && (live || rec.Kind == record.Tombstone) {
 		field.SetRestoredVersion(&op, math.MaxUint64) // newer than any version
 	}
 	switch {
@@ -165,7 +165,7 @@ func (r *restore) operation(ctx context.Context, key, enc []byte) (op record.Op,
 		return op, fmt.Errorf("key %q has a stale or win mark: upgrade all nodes first", key)
 	}
 	op.Kind, op.Value, op.Flags, op.Expiry, op.Marks = record.Restore, rec.Value, rec.Flags, rec.Expiry, rec.Marks
-	if r.mode == api.RestoreMissing {
+	if r.mode == console.RestoreMissing {
 		op.Kind = record.Add
 		field.SetRestoredVersion(&op, 0)
 	}

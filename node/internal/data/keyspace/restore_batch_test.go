@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/contract/session"
 	"kai/node/record"
 	"kai/node/ring"
@@ -38,7 +38,7 @@ func TestRestoreSendsSortedBoundedBatchesThroughAdmission(t *testing.T) {
 			f.a.opts.MaxValueBytes = size
 			to := Restorer{Keys: f.a, Open: func(session.Client) session.Session { return s }}
 			rec.Value = make([]byte, size)
-			got, err := to.RestoreWith(t.Context(), api.RestoreOptions{Mode: api.RestoreMerge},
+			got, err := to.RestoreWith(t.Context(), console.RestoreOptions{Mode: console.RestoreMerge},
 				func() (key, enc []byte, err error) {
 					if left--; left < 0 {
 						return nil, nil, io.EOF

@@ -13,13 +13,13 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 	"kai/node/message"
 	"kai/node/record"
 )
 
-var modes = [...]api.RestoreMode{api.RestoreMerge, api.RestoreMissing, api.RestoreOverwrite}
+var modes = [...]console.RestoreMode{console.RestoreMerge, console.RestoreMissing, console.RestoreOverwrite}
 
 func tombstone(v record.Version) record.Record {
 	return record.Record{Version: v, Kind: record.Tombstone}
@@ -49,15 +49,15 @@ func TestRestoreModesAndDryRun(t *testing.T) {
 				for _, kind := range c.history {
 					do(f, kind, "k")
 				}
-				want := api.Restoration{Newer: 1}
+				want := console.Restoration{Newer: 1}
 				if !c.snapshot.Live(2) {
-					want = api.Restoration{Dead: 1}
+					want = console.Restoration{Dead: 1}
 				} else if c.want[i] == "old" {
-					want = api.Restoration{Restored: 1}
+					want = console.Restoration{Restored: 1}
 				}
 				before := f.copyRecords()
 				for _, dry := range []bool{true, false} {
-					opts := api.RestoreOptions{Mode: mode, DryRun: dry}
+					opts := console.RestoreOptions{Mode: mode, DryRun: dry}
 					got, err := f.a.restorer().RestoreWith(t.Context(), opts, oneRecord("k", c.snapshot))
 					if got != want || err != nil {
 						t.Errorf("%s, %+v: got %+v, %v; want %+v", name, opts, got, err, want)
@@ -77,7 +77,7 @@ func TestRestoreModesAndDryRun(t *testing.T) {
 func TestDryRunNeedsAReadQuorum(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.replyFromB(message.Unreachable)
-		opts := api.RestoreOptions{Mode: api.RestoreMerge, DryRun: true}
+		opts := console.RestoreOptions{Mode: console.RestoreMerge, DryRun: true}
 		if got, err := f.a.restorer().RestoreWith(t.Context(), opts, oneRecord("k", oldValue)); err == nil {
 			t.Errorf("predicted %+v from one replica", got)
 		}
@@ -89,8 +89,8 @@ func TestRestoreCountsRetriedWrites(t *testing.T) {
 		withFake(t, func(t *testing.T, f *fake) {
 			f.set("live")
 			f.loseFirstReply()
-			for key, want := range map[string]api.Restoration{"absent": {Restored: 1}, "live": {Newer: 1}} {
-				got, err := f.a.restorer().RestoreWith(t.Context(), api.RestoreOptions{Mode: mode}, oneRecord(key, oldValue))
+			for key, want := range map[string]console.Restoration{"absent": {Restored: 1}, "live": {Newer: 1}} {
+				got, err := f.a.restorer().RestoreWith(t.Context(), console.RestoreOptions{Mode: mode}, oneRecord(key, oldValue))
 				if got != want || err != nil {
 					t.Errorf("%s, %s key: got %+v, %v; want %+v", mode, key, got, err, want)
 				}
@@ -105,7 +105,7 @@ func TestRestoreWaitsForWritesInFlight(t *testing.T) {
 			f.loseFirstReply()
 			ctx, cancel := context.WithTimeout(t.Context(), inFlightLimit-time.Second)
 			defer cancel()
-			_, err := f.a.restorer().RestoreWith(ctx, api.RestoreOptions{Mode: mode}, oneRecord("k", oldValue))
+			_, err := f.a.restorer().RestoreWith(ctx, console.RestoreOptions{Mode: mode}, oneRecord("k", oldValue))
 			if err == nil {
 				t.Errorf("%s: succeeded while the first attempt could still be applied", mode)
 			}

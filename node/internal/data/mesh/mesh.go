@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/contract"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/peer"
@@ -141,9 +141,9 @@ func (m *Mesh) Links() []*peer.Client {
 }
 
 // Status describes the links for the operator.
-func (m *Mesh) Status() (all []api.Link) {
+func (m *Mesh) Status() (all []console.Link) {
 	for _, client := range m.Links() {
-		l := api.Link{Node: string(client.Node()), Addr: client.Addr(), Up: client.Healthy()}
+		l := console.Link{Node: string(client.Node()), Addr: client.Addr(), Up: client.Healthy()}
 		if refusal := client.Refusal(); !l.Up && refusal != nil {
 			l.Detail = refusal.Error()
 		} else if !l.Up {

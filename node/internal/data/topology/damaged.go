@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
@@ -70,8 +70,8 @@ func (t Operated) stuck() (partitions damage.Set) {
 }
 
 // damaged returns a row for each replica that its node cannot repair, and the nodes that have not said.
-func (t Operated) damaged(ctx context.Context) (rows []api.LostPartition, unasked []string) {
-	rows = []api.LostPartition{}
+func (t Operated) damaged(ctx context.Context) (rows []console.LostPartition, unasked []string) {
+	rows = []console.LostPartition{}
 	for _, a := range query.AskAll[damage.Set](ctx, t.Queries, topicDamaged, struct{}{}) {
 		if a.Err != nil {
 			unasked = append(unasked, string(a.Node))
@@ -85,10 +85,10 @@ func (t Operated) damaged(ctx context.Context) (rows []api.LostPartition, unaske
 	return rows, unasked
 }
 
-func (t Operated) damagedRow(node ring.NodeID, p ring.Partition) api.LostPartition {
+func (t Operated) damagedRow(node ring.NodeID, p ring.Partition) console.LostPartition {
 	alive, gone := t.liveness()
 	c := t.o.Table.Configuration(p)
-	row := api.LostPartition{
+	row := console.LostPartition{
 		Partition: int(p), Epoch: c.Epoch, Generation: int(ring.Generation(c.Epoch)),
 		Members: idStrings(c.Members), Next: idStrings(c.Next), New: idStrings(c.Members),
 		Damaged: true, DamagedOn: string(node), RestoreCommand: t.RestoreCommand(p),
@@ -110,7 +110,7 @@ func (t Operated) damagedRow(node ring.NodeID, p ring.Partition) api.LostPartiti
 }
 
 // Lost reports what Recover would do, and changes nothing.
-func (t Operated) Lost() api.Recovery {
+func (t Operated) Lost() console.Recovery {
 	r := t.preview(t.silentNodes(context.Background()))
 	rows, unasked := t.damaged(context.Background())
 	r.Partitions, r.Unasked = append(rows, r.Partitions...), unasked
@@ -118,8 +118,8 @@ func (t Operated) Lost() api.Recovery {
 }
 
 // Recover accepts the loss in the damaged partitions, and then recovers those without a quorum.
-func (t Operated) Recover(ctx context.Context) (api.Recovery, error) {
-	rows, unasked := []api.LostPartition{}, []string(nil)
+func (t Operated) Recover(ctx context.Context) (console.Recovery, error) {
+	rows, unasked := []console.LostPartition{}, []string(nil)
 	if t.checkCanRecover() == nil {
 		rows, unasked = t.damaged(ctx)
 	}

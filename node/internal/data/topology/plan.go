@@ -6,15 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
 
 // Plan runs the planner on a hypothetical set of nodes and changes nothing. It queries every live peer.
-func (t *Topology) Plan(q api.PlanQuery) (api.Plan, error) {
+func (t *Topology) Plan(q console.PlanQuery) (console.Plan, error) {
 	if !t.HasSlot() {
-		return api.Plan{}, errNoSlot
+		return console.Plan{}, errNoSlot
 	}
 	now, seen, current := time.Now(), t.seen(), cluster.Configurations(t.o.Table)
 	view := seen.Look(now)
@@ -22,11 +22,11 @@ func (t *Topology) Plan(q api.PlanQuery) (api.Plan, error) {
 	known := t.knownNodes(held)
 	removed, err := resolveNodes(known, q.Without)
 	if err != nil {
-		return api.Plan{}, err
+		return console.Plan{}, err
 	}
 	added, err := hypotheticalNodes(q, view)
 	if err != nil {
-		return api.Plan{}, err
+		return console.Plan{}, err
 	}
 	nodes, required := seen.Able(now, view, current)
 	nodes = slices.DeleteFunc(nodes, func(w ring.Weighted) bool { return slices.Contains(removed, w.ID) })
@@ -39,7 +39,7 @@ func (t *Topology) Plan(q api.PlanQuery) (api.Plan, error) {
 			required = 1 // one of two nodes may always drain
 		}
 	}
-	p := api.Plan{NodeID: string(t.o.Self), AtOnce: t.o.Moves}
+	p := console.Plan{NodeID: string(t.o.Self), AtOnce: t.o.Moves}
 	if len(nodes) < max(required, 1) {
 		p.Impossible = fmt.Sprintf("%d nodes would be left for %d replicas: "+
 			"a draining or dead node keeps its partitions until a replacement joins", len(nodes), replicas)
@@ -53,31 +53,31 @@ func (t *Topology) Plan(q api.PlanQuery) (api.Plan, error) {
 	return p, nil
 }
 
-func planNodes(known []ring.NodeInfo, removed []ring.NodeID, added []ring.Weighted, f *forecast) []api.PlanNode {
+func planNodes(known []ring.NodeInfo, removed []ring.NodeID, added []ring.Weighted, f *forecast) []console.PlanNode {
 	lists := f.lists
 	if lists == nil {
 		lists = membersOf(f.current)
 	}
 	before, coordinatedBefore := holdings(membersOf(f.current))
 	after, coordinatedAfter := holdings(lists)
-	row := func(w ring.Weighted, addr, fate string) api.PlanNode {
-		return api.PlanNode{
+	row := func(w ring.Weighted, addr, fate string) console.PlanNode {
+		return console.PlanNode{
 			ID: string(w.ID), Addr: addr, Zone: w.Zone, Weight: weight(w.Weight), Fate: fate,
 			Before: before[w.ID], After: after[w.ID], In: f.in[w.ID], Out: f.out[w.ID],
 			FavouredBefore: coordinatedBefore[w.ID], FavouredAfter: coordinatedAfter[w.ID],
 		}
 	}
-	rows := []api.PlanNode{}
+	rows := []console.PlanNode{}
 	for _, n := range known {
-		fate := api.PlanStays
+		fate := console.PlanStays
 		if slices.Contains(removed, n.ID) || n.Draining || !n.Alive && f.lists != nil && after[n.ID] == 0 {
-			fate = api.PlanLeaves
+			fate = console.PlanLeaves
 		}
 		rows = append(rows, row(ring.Weighted{Node: n.Node, Weight: n.Weight}, n.PeerAddr, fate))
 		rows[len(rows)-1].Name = n.Name
 	}
 	for _, w := range added {
-		rows = append(rows, row(w, "", api.PlanComes))
+		rows = append(rows, row(w, "", console.PlanComes))
 	}
 	return rows
 }
@@ -86,7 +86,7 @@ func planNodes(known []ring.NodeInfo, removed []ring.NodeID, added []ring.Weight
 func resolveNodes(nodes []ring.NodeInfo, names []string) (ids []ring.NodeID, _ error) {
 	rows := NodeRows(nodes)
 	for _, name := range names {
-		n, err := api.FindNode(rows, name)
+		n, err := console.FindNode(rows, name)
 		if err != nil {
 			return nil, err
 		}
@@ -96,7 +96,7 @@ func resolveNodes(nodes []ring.NodeInfo, names []string) (ids []ring.NodeID, _ e
 }
 
 // hypotheticalNodes returns the nodes that q adds: in the named zones in turn, or else in the smallest zone.
-func hypotheticalNodes(q api.PlanQuery, view *ring.View) ([]ring.Weighted, error) {
+func hypotheticalNodes(q console.PlanQuery, view *ring.View) ([]ring.Weighted, error) {
 	w := ring.WeightOne
 	if q.Weight != 0 {
 		if w = ring.Weight(math.Round(q.Weight * float64(ring.WeightOne))); w < ring.MinWeight || w > ring.MaxWeight {

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/ring"
 )
 
@@ -35,8 +35,8 @@ func TestForecastCounts(t *testing.T) {
 	}
 	rows := planNodes([]ring.NodeInfo{{Node: ring.Node{ID: "a"}, Alive: true}, {Node: ring.Node{ID: "c"}, Alive: true}},
 		[]ring.NodeID{"c"}, []ring.Weighted{{Node: ring.Node{ID: "d"}}}, newForecast(current, nil, lists))
-	if len(rows) != 3 || rows[0].Fate != api.PlanStays ||
-		rows[1].Fate != api.PlanLeaves || rows[2].Fate != api.PlanComes ||
+	if len(rows) != 3 || rows[0].Fate != console.PlanStays ||
+		rows[1].Fate != console.PlanLeaves || rows[2].Fate != console.PlanComes ||
 		rows[0].Before != 4 || rows[0].After != 3 || rows[0].FavouredBefore != 3 ||
 		rows[1].Out != 2 || rows[2].In != 2 || rows[2].After != 2 {
 		t.Errorf("%+v", rows)
@@ -49,11 +49,11 @@ func TestPlanWithTooFew(t *testing.T) {
 		env.view.Nodes = env.view.Nodes[:1]
 		time.Sleep(replaceAfter)
 		for with, want := range []string{"1 nodes would be left for 3", "2 nodes would be left for 3"} {
-			if p, err := top.Plan(api.PlanQuery{With: with}); err != nil || !strings.HasPrefix(p.Impossible, want) {
+			if p, err := top.Plan(console.PlanQuery{With: with}); err != nil || !strings.HasPrefix(p.Impossible, want) {
 				t.Errorf("%v %+v", err, p)
 			}
 		}
-		p, err := top.Plan(api.PlanQuery{With: 2})
+		p, err := top.Plan(console.PlanQuery{With: 2})
 		if err != nil || p.Impossible != "" || p.Replicas != 2*partitions {
 			t.Errorf("%v %+v", err, p)
 		}
@@ -70,7 +70,7 @@ func TestPlanShowsCoordinatorChanges(t *testing.T) {
 	for p := range ring.Partition(partitions) {
 		env.table.Adopt(p, ring.Configuration{Epoch: 9, Members: []ring.NodeID{"a", "b", "c"}})
 	}
-	p, err := top.Plan(api.PlanQuery{})
+	p, err := top.Plan(console.PlanQuery{})
 	if err != nil || p.Partitions != 10 || p.Replicas != 0 || p.Nodes[0].FavouredAfter != 6 {
 		t.Errorf("%v %+v", err, p)
 	}
@@ -96,7 +96,7 @@ func TestHypotheticalNodes(t *testing.T) {
 	view := &ring.View{Nodes: []ring.NodeInfo{{Node: ring.Node{ID: "1", Zone: "a"}, Alive: true},
 		{Node: ring.Node{ID: "2", Zone: "a"}, Alive: true},
 		{Node: ring.Node{ID: "3", Zone: "b"}, Alive: true}, {Node: ring.Node{ID: "4", Zone: "c"}}}}
-	zones := func(q api.PlanQuery) (all string) {
+	zones := func(q console.PlanQuery) (all string) {
 		added, err := hypotheticalNodes(q, view)
 		if err != nil {
 			return err.Error()
@@ -106,16 +106,16 @@ func TestHypotheticalNodes(t *testing.T) {
 		}
 		return all
 	}
-	if got := zones(api.PlanQuery{With: 4}); got != "baba" {
+	if got := zones(console.PlanQuery{With: 4}); got != "baba" {
 		t.Error(got)
 	}
-	if got := zones(api.PlanQuery{With: 3, Zones: []string{"x", "y"}}); got != "xyx" {
+	if got := zones(console.PlanQuery{With: 3, Zones: []string{"x", "y"}}); got != "xyx" {
 		t.Error(got)
 	}
-	if added, _ := hypotheticalNodes(api.PlanQuery{With: 1, Weight: 2.5}, view); added[0].Weight != 2500 {
+	if added, _ := hypotheticalNodes(console.PlanQuery{With: 1, Weight: 2.5}, view); added[0].Weight != 2500 {
 		t.Error(added)
 	}
-	if got := zones(api.PlanQuery{With: 1, Weight: 11}); !strings.Contains(got, "not between") {
+	if got := zones(console.PlanQuery{With: 1, Weight: 11}); !strings.Contains(got, "not between") {
 		t.Error(got)
 	}
 }

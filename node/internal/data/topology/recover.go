@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
@@ -67,8 +67,8 @@ func (l *lostPartition) atRisk() string {
 	return "acknowledged writes and deletions that no survivor has"
 }
 
-func (l *lostPartition) row() api.LostPartition {
-	return api.LostPartition{
+func (l *lostPartition) row() console.LostPartition {
+	return console.LostPartition{
 		Partition: int(l.p), Epoch: l.c.Epoch, Generation: int(placement.Generation(l.c.Epoch)),
 		Members: idStrings(l.c.Members), Next: idStrings(l.c.Next), New: idStrings(l.next),
 		Survivors: idStrings(l.loss.Survivors), Gone: idStrings(l.loss.Gone), Awaited: idStrings(l.loss.Awaited),
@@ -135,12 +135,12 @@ func (t *Topology) assignOrphans(current []ring.Configuration, lost []lostPartit
 	}
 }
 
-func (t *Topology) emptyRecovery() api.Recovery {
-	return api.Recovery{NodeID: string(t.o.Self), Cluster: t.o.Founding.Name, Partitions: []api.LostPartition{}}
+func (t *Topology) emptyRecovery() console.Recovery {
+	return console.Recovery{NodeID: string(t.o.Self), Cluster: t.o.Founding.Name, Partitions: []console.LostPartition{}}
 }
 
 // planRecovery returns the lost partitions, and a report with one row for each.
-func (t *Topology) planRecovery(silent replicas.Set) ([]lostPartition, api.Recovery) {
+func (t *Topology) planRecovery(silent replicas.Set) ([]lostPartition, console.Recovery) {
 	r, current := t.emptyRecovery(), cluster.Configurations(t.o.Table)
 	// In this order, a partition that becomes lost meanwhile is counted twice instead of not at all.
 	r.Pending, r.Awaited = t.pending(current, silent)
@@ -154,7 +154,7 @@ func (t *Topology) planRecovery(silent replicas.Set) ([]lostPartition, api.Recov
 
 // pending counts the partitions that have no quorum but are not lost yet. It also lists the nodes for which those
 // partitions, or lost ones, are waiting. Silent nodes count as down.
-func (t *Topology) pending(current []ring.Configuration, silent replicas.Set) (count int, nodes []api.AwaitedNode) {
+func (t *Topology) pending(current []ring.Configuration, silent replicas.Set) (count int, nodes []console.AwaitedNode) {
 	if !t.HasSlot() {
 		return 0, nil
 	}
@@ -177,7 +177,7 @@ func (t *Topology) pending(current []ring.Configuration, silent replicas.Set) (c
 	for _, id := range slices.Sorted(maps.Keys(awaited)) {
 		info, _ := t.o.Membership.View().Find(id)
 		left := t.o.ReplaceAfter - time.Since(t.seen().LastSeen(id))
-		nodes = append(nodes, api.AwaitedNode{
+		nodes = append(nodes, console.AwaitedNode{
 			ID: string(id), PeerAddr: cmp.Or(info.PeerAddr, t.seen().Forgotten(id).PeerAddr),
 			SecondsLeft: max(1, int(math.Ceil(left.Seconds()))),
 		})
@@ -214,9 +214,9 @@ func (t *Topology) probe() message.Request {
 }
 
 // Lost reports what Recover would do, and changes nothing. It goes by gossip alone, and does not block.
-func (t *Topology) Lost() api.Recovery { return t.preview(nil) }
+func (t *Topology) Lost() console.Recovery { return t.preview(nil) }
 
-func (t *Topology) preview(silent replicas.Set) api.Recovery {
+func (t *Topology) preview(silent replicas.Set) console.Recovery {
 	_, r := t.planRecovery(silent)
 	if err := t.checkCanRecover(); err != nil {
 		r.Refused = err.Error()
@@ -241,20 +241,20 @@ func (t *Topology) checkCanRecover() error {
 
 // Recover starts a new generation of each lost partition on its survivors. On a node that does not vote because of an
 // unclean shutdown, it only restores the vote for the next start.
-func (t *Topology) Recover(ctx context.Context) (api.Recovery, error) {
+func (t *Topology) Recover(ctx context.Context) (console.Recovery, error) {
 	if err := t.recovering.Acquire(ctx, 1); err != nil {
-		return api.Recovery{}, err
+		return console.Recovery{}, err
 	}
 	defer t.recovering.Release(1)
 	if t.o.Store.Amnesia() {
 		return t.acceptDataLoss()
 	}
 	if err := t.checkCanRecover(); err != nil {
-		return api.Recovery{}, err
+		return console.Recovery{}, err
 	}
 	slot, err := StoredSlot(t.o.Store, t.o.Founding, t.o.Self)
 	if err != nil {
-		return api.Recovery{}, err
+		return console.Recovery{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
@@ -262,7 +262,7 @@ func (t *Topology) Recover(ctx context.Context) (api.Recovery, error) {
 	recoverable := func(l lostPartition) bool { return l.refusal() == "" }
 	if slices.ContainsFunc(lost, recoverable) {
 		if err := t.o.BeforeRecovery(ctx); err != nil {
-			return api.Recovery{}, fmt.Errorf("nothing was recovered: %w", err)
+			return console.Recovery{}, fmt.Errorf("nothing was recovered: %w", err)
 		}
 	}
 	var group errgroup.Group
@@ -283,7 +283,7 @@ func (t *Topology) Recover(ctx context.Context) (api.Recovery, error) {
 	return r, nil
 }
 
-func (t *Topology) recoverPartition(ctx context.Context, slot uint16, l lostPartition) api.LostPartition {
+func (t *Topology) recoverPartition(ctx context.Context, slot uint16, l lostPartition) console.LostPartition {
 	row := l.row()
 	c, err := t.mover.Recover(ctx, l.p, l.c, slot, l.loss.Survivors, l.next)
 	if err != nil {
@@ -299,16 +299,16 @@ func (t *Topology) recoverPartition(ctx context.Context, slot uint16, l lostPart
 
 // acceptDataLoss lets this node vote after its next start. It cannot vote at once, because the configurations that it
 // learned without a vote are not on its disk.
-func (t *Topology) acceptDataLoss() (api.Recovery, error) {
+func (t *Topology) acceptDataLoss() (console.Recovery, error) {
 	if !t.Informed() {
-		return api.Recovery{}, errNotInformed
+		return console.Recovery{}, errNotInformed
 	}
 	if t.peersHaveQuorums() {
 		err := errors.New("the other nodes serve all partitions, and this node must not rejoin them: " + DataLossHint)
-		return api.Recovery{}, err
+		return console.Recovery{}, err
 	}
 	if err := t.o.Store.Forgive(); err != nil {
-		return api.Recovery{}, err
+		return console.Recovery{}, err
 	}
 	// Otherwise peers that restart first would replace this node, and lose the writes that only it has.
 	t.o.Membership.SetDraining(false)

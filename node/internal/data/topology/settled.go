@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/query"
 	"kai/node/placement"
 	"kai/node/ring"
@@ -32,7 +32,7 @@ type intention struct {
 	Moves int `json:"moves"`
 }
 
-// Gate decides whether the cluster can spare a node. Its reasons and messages are those of api.Settlement.
+// Gate decides whether the cluster can spare a node. Its reasons and messages are those of console.Settlement.
 type Gate struct {
 	*Topology
 	Queries *query.Service
@@ -64,7 +64,7 @@ func (g *Gate) AnswerQueries() {
 func (g *Gate) Unplaced(ctx context.Context, unfit func(ring.NodeID) string) (reason, message string) {
 	f := g.forecast()
 	if short, cause := shortOfReplicas(f.current, g.o.Founding.Quorum.N, g.o.Membership.View(), unfit); short > 0 {
-		return api.UnsettledReplicas,
+		return console.UnsettledReplicas,
 			fmt.Sprintf("%d of %d partitions lack a replica: %s; see kai doctor", short, len(f.current), cause)
 	}
 	plan, err := intention{Informed: true, Moves: f.moving + f.planned}, error(nil)
@@ -73,12 +73,12 @@ func (g *Gate) Unplaced(ctx context.Context, unfit func(ring.NodeID) string) (re
 	}
 	switch {
 	case plan.Moves > 0:
-		return api.UnsettledMoving, fmt.Sprintf("%d partitions are moving and %d wait to move; "+
+		return console.UnsettledMoving, fmt.Sprintf("%d partitions are moving and %d wait to move; "+
 			"kai ring --watch shows the progress", f.moving, plan.Moves-f.moving)
 	case err != nil:
-		return api.UnsettledUninformed, "the node that plans the moves does not answer: " + err.Error()
+		return console.UnsettledUninformed, "the node that plans the moves does not answer: " + err.Error()
 	case !g.Informed() || !plan.Informed:
-		return api.UnsettledUninformed, reasonUninformed
+		return console.UnsettledUninformed, reasonUninformed
 	}
 	return "", ""
 }

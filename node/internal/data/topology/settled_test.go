@@ -3,7 +3,7 @@ package topology
 import (
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/ring"
 )
 
@@ -18,12 +18,12 @@ func TestShortOfSpace(t *testing.T) {
 		want              string
 	}{
 		"no full disk":                      {three, 0, 1, true, false, ""},
-		"a full disk among N":               {three, 1, data, true, true, api.UnsettledFull},
+		"a full disk among N":               {three, 1, data, true, true, console.UnsettledFull},
 		"a further node can take over":      {four, 1, data, true, false, ""},
-		"but nodes do not hand over":        {four, 1, data, false, false, api.UnsettledFull},
-		"no further node has room":          {four, 2, data, true, false, api.UnsettledFull},
+		"but nodes do not hand over":        {four, 1, data, false, false, console.UnsettledFull},
+		"no further node has room":          {four, 2, data, true, false, console.UnsettledFull},
 		"but a group launches the next one": {four, 2, data, true, true, ""},
-		"the share does not fit":            {four, 0, data / 10, true, true, api.UnsettledNoRoom},
+		"the share does not fit":            {four, 0, data / 10, true, true, console.UnsettledNoRoom},
 		"but no node leaves for good":       {four, 0, data / 10, false, false, ""},
 		"the share fits":                    {four, 0, data * 9 / 10, true, false, ""},
 	} {

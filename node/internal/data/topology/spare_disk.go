@@ -9,7 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
@@ -34,12 +34,13 @@ func (g *Gate) Overcommitted(ctx context.Context) (reason, message string) {
 		case errors.Is(a.Err, query.ErrUnsupported): // an upgrade must not wait for it
 			a.Value = len(f.current)
 		case a.Err != nil:
-			return api.UnsettledUninformed, fmt.Sprintf("node %s does not say how much room it has: %v", a.Node, a.Err)
+			return console.UnsettledUninformed,
+				fmt.Sprintf("node %s does not say how much room it has: %v", a.Node, a.Err)
 		}
 		capacities = append(capacities, a.Value)
 	}
 	if lacks := homeless(capacities, n*len(f.current)); lacks > 0 {
-		return api.UnsettledNoRoom, fmt.Sprintf("whichever node leaves, the other disks lack room for %d of %d "+
+		return console.UnsettledNoRoom, fmt.Sprintf("whichever node leaves, the other disks lack room for %d of %d "+
 			"replicas; use larger disks, or add a node", lacks, n*len(f.current))
 	}
 	return "", ""
@@ -71,16 +72,16 @@ func (g *Gate) ShortOfSpace() (reason, message string) {
 	surplus := g.HandsOver && len(f.nodes) > g.o.Founding.Quorum.N // otherwise a node that stops keeps its partitions
 	if surplus {
 		if lacks := g.bytesToTakeOver(f) - max(g.Room(), 0); lacks > 0 {
-			return api.UnsettledNoRoom, fmt.Sprintf("this node's disk lacks about %s for its share once another node "+
-				"has left; use larger disks, or add a node", humanize.IBytes(uint64(lacks)))
+			return console.UnsettledNoRoom, fmt.Sprintf("this node's disk lacks about %s for its share once another "+
+				"node has left; use larger disks, or add a node", humanize.IBytes(uint64(lacks)))
 		}
 	}
 	if surplus && g.Hooked {
 		return "", ""
 	}
 	if count, full := dependOnEveryDisk(f.current, g.o.Founding.Quorum, view, g.HandsOver); count > 0 {
-		return api.UnsettledFull, fmt.Sprintf("%d of %d partitions would refuse writes without one more node, because "+
-			"the disk of node %s is full; see kai doctor", count, len(f.current), full)
+		return console.UnsettledFull, fmt.Sprintf("%d of %d partitions would refuse writes without one more node, "+
+			"because the disk of node %s is full; see kai doctor", count, len(f.current), full)
 	}
 	return "", ""
 }

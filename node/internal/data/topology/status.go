@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/placement"
@@ -14,7 +14,7 @@ import (
 )
 
 // FillStatus sets Nodes, UnderReplicated, Lost, Moving and Recoveries. It does not block.
-func (t *Topology) FillStatus(st *api.Status) {
+func (t *Topology) FillStatus(st *console.Status) {
 	current := cluster.Configurations(t.o.Table)
 	held, coordinated := holdings(membersOf(current))
 	st.Nodes = NodeRows(t.knownNodes(held))
@@ -32,10 +32,10 @@ func (t *Topology) FillStatus(st *api.Status) {
 }
 
 // NodeRows returns status rows without partition counts. It needs no bootstrapped cluster.
-func NodeRows(nodes []ring.NodeInfo) []api.Node {
-	var rows []api.Node
+func NodeRows(nodes []ring.NodeInfo) []console.Node {
+	var rows []console.Node
 	for _, n := range nodes {
-		rows = append(rows, api.Node{
+		rows = append(rows, console.Node{
 			ID: string(n.ID), Name: n.Name, Slot: n.Slot, Zone: n.Zone, Version: n.Version, Boot: n.Boot,
 			State: NodeState(n), Alive: n.Alive, Draining: n.Alive && n.Draining,
 			PeerAddr: n.PeerAddr, GossipAddr: n.GossipAddr, AdminAddr: n.AdminAddr,
@@ -48,20 +48,20 @@ func NodeRows(nodes []ring.NodeInfo) []api.Node {
 func NodeState(info ring.NodeInfo) string {
 	switch {
 	case !info.Alive && info.Left:
-		return api.NodeLeft
+		return console.NodeLeft
 	case !info.Alive:
-		return api.NodeDead
+		return console.NodeDead
 	case info.Slot < 0:
-		return api.NodeJoining
+		return console.NodeJoining
 	case info.Draining:
-		return api.NodeDraining
+		return console.NodeDraining
 	case info.Full || info.Hung:
-		return api.NodeFull
+		return console.NodeFull
 	}
-	return api.NodeAlive
+	return console.NodeAlive
 }
 
-func (t *Topology) underReplicated(current []ring.Configuration) (u api.UnderReplicated) {
+func (t *Topology) underReplicated(current []ring.Configuration) (u console.UnderReplicated) {
 	alive, q := replicas.Set{}, t.o.Founding.Quorum
 	for _, n := range t.o.Membership.View().Nodes {
 		if n.Slot >= 0 && n.Alive && !n.Hung {
@@ -84,10 +84,10 @@ func (t *Topology) underReplicated(current []ring.Configuration) (u api.UnderRep
 }
 
 // Ring reports each node's share of the partitions; the caller sets Cluster. It blocks like Transfer.
-func (t *Topology) Ring() api.Ring {
+func (t *Topology) Ring() console.Ring {
 	f := t.forecast()
-	r := api.Ring{
-		NodeID: string(t.o.Self), Nodes: []api.RingNode{}, Transfer: t.transfer(f),
+	r := console.Ring{
+		NodeID: string(t.o.Self), Nodes: []console.RingNode{}, Transfer: t.transfer(f),
 		UnderReplicated: t.underReplicated(f.current), Lost: len(t.lost(f.current)), Recoveries: recoveries(f.current),
 	}
 	shares := placement.Shares(f.nodes, len(f.current), t.o.Founding.Quorum.N)
@@ -101,7 +101,7 @@ func (t *Topology) Ring() api.Ring {
 	}
 	held, coordinated := holdings(membersOf(f.current))
 	for _, n := range t.knownNodes(held) {
-		row := api.RingNode{
+		row := console.RingNode{
 			ID: string(n.ID), Name: n.Name, PeerAddr: n.PeerAddr, AdminAddr: n.AdminAddr, Zone: n.Zone, Slot: n.Slot,
 			Weight: weight(n.Weight), State: NodeState(n),
 			Partitions: held[n.ID], Favoured: coordinated[n.ID], In: f.in[n.ID], Out: f.out[n.ID],
@@ -136,7 +136,7 @@ func (t *Topology) knownNodes(held map[ring.NodeID]int) []ring.NodeInfo {
 }
 
 // recoveries counts the recovered partitions and finds their highest generation.
-func recoveries(current []ring.Configuration) (r api.Recoveries) {
+func recoveries(current []ring.Configuration) (r console.Recoveries) {
 	for _, c := range current {
 		if g := int(placement.Generation(c.Epoch)); g > 0 {
 			r.Partitions++

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -213,7 +213,7 @@ func TestStatusListsWhoMatters(t *testing.T) {
 		}
 		check := func(want ...string) {
 			t.Helper()
-			var st api.Status
+			var st console.Status
 			var got []string
 			top.FillStatus(&st)
 			for _, row := range st.Nodes {

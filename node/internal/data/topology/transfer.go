@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
@@ -144,9 +144,9 @@ func (t *Topology) clusterReport() (sum report, silent int) {
 }
 
 // Transfer reports rebalancing progress. While partitions move it queries every live peer, which takes under a second.
-func (t *Topology) Transfer() api.Transfer { return t.transfer(t.forecast()) }
+func (t *Topology) Transfer() console.Transfer { return t.transfer(t.forecast()) }
 
-func (t *Topology) transfer(f *forecast) api.Transfer {
+func (t *Topology) transfer(f *forecast) console.Transfer {
 	r, silent := t.localReport(), 0
 	if f.moving+f.planned > 0 {
 		r, silent = t.clusterReport()
@@ -157,8 +157,8 @@ func (t *Topology) transfer(f *forecast) api.Transfer {
 }
 
 // estimate applies the measured sizes and rates to the remaining moves.
-func estimate(f *forecast, r report) api.Transfer {
-	t := api.Transfer{
+func estimate(f *forecast, r report) console.Transfer {
+	t := console.Transfer{
 		Moving: f.moving, Planned: f.planned, LeftReplicas: f.left, LeftBytes: int64(float64(f.left) * replicaBytes(r)),
 		Records: r.records, Bytes: r.bytes, Partitions: r.pulled,
 		BytesPerSecond: float64(r.bytesRate), ReplicasPerSecond: float64(r.pulledRate) / 1000,
@@ -179,7 +179,7 @@ func replicaBytes(r report) float64 {
 }
 
 // secondsLeft estimates the remaining time, or returns -1 if no rate is known.
-func secondsLeft(t api.Transfer) float64 {
+func secondsLeft(t console.Transfer) float64 {
 	switch {
 	case t.LeftReplicas == 0:
 		return 0

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/placement"
@@ -69,13 +69,13 @@ func TestMeter(t *testing.T) {
 
 func TestSecondsLeft(t *testing.T) {
 	for _, c := range []struct {
-		t    api.Transfer
+		t    console.Transfer
 		want float64
 	}{
-		{api.Transfer{}, 0},
-		{api.Transfer{LeftReplicas: 10}, -1},
-		{api.Transfer{LeftReplicas: 10, ReplicasPerSecond: 2.5, BytesPerSecond: 1, LeftBytes: 1 << 40}, 4},
-		{api.Transfer{LeftReplicas: 10, BytesPerSecond: 1 << 20, LeftBytes: 30 << 20}, 30},
+		{console.Transfer{}, 0},
+		{console.Transfer{LeftReplicas: 10}, -1},
+		{console.Transfer{LeftReplicas: 10, ReplicasPerSecond: 2.5, BytesPerSecond: 1, LeftBytes: 1 << 40}, 4},
+		{console.Transfer{LeftReplicas: 10, BytesPerSecond: 1 << 20, LeftBytes: 30 << 20}, 30},
 	} {
 		if got := secondsLeft(c.t); got != c.want {
 			t.Errorf("%+v: %v, want %v", c.t, got, c.want)

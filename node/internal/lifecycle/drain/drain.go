@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
@@ -103,8 +103,8 @@ func (d *Drainer) PeerUp() {
 }
 
 // Drain implements console.Operator.
-func (d *Drainer) Drain() api.Drain {
-	status := api.Drain{NodeID: string(d.o.Self), Asked: d.Draining()}
+func (d *Drainer) Drain() console.Drain {
+	status := console.Drain{NodeID: string(d.o.Self), Asked: d.Draining()}
 	if c := d.cluster.Load(); c != nil {
 		if status.Partitions = cluster.Held(c.Table, d.o.Self); status.Partitions > 0 {
 			status.Reason = cmp.Or(d.cannotLeave(c, d.Shrinks()), d.noSpace(c))

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )
@@ -30,7 +30,7 @@ type remoteRequest struct {
 
 // NewRemote returns a Remote and makes d follow the requests of other nodes.
 func NewRemote(d *Drainer, queries *query.Service) Remote {
-	query.Handle(queries, topicDrain, func(_ context.Context, q remoteRequest) (api.Drain, error) {
+	query.Handle(queries, topicDrain, func(_ context.Context, q remoteRequest) (console.Drain, error) {
 		err := d.SetDrain(q.On, q.Shrink)
 		d.o.Logger.Info("drain request received from an admin",
 			"via", q.From, "asked", q.On, "shrink", q.Shrink, "accepted", err == nil)
@@ -40,15 +40,15 @@ func NewRemote(d *Drainer, queries *query.Service) Remote {
 }
 
 // DrainNode implements console.NodeDrainer.
-func (r Remote) DrainNode(ctx context.Context, node string, on, shrink bool) (api.Drain, error) {
+func (r Remote) DrainNode(ctx context.Context, node string, on, shrink bool) (console.Drain, error) {
 	info, known := r.local.o.View().Find(ring.NodeID(node))
 	if !known {
-		return api.Drain{}, fmt.Errorf("the cluster has no node %.40q: kai status lists the full IDs", node)
+		return console.Drain{}, fmt.Errorf("the cluster has no node %.40q: kai status lists the full IDs", node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, remoteTimeout)
 	defer cancel()
 	request := remoteRequest{From: r.local.o.Self, On: on, Shrink: shrink}
-	result, err := query.Ask[api.Drain](ctx, r.queries, info.ID, topicDrain, request)
+	result, err := query.Ask[console.Drain](ctx, r.queries, info.ID, topicDrain, request)
 	switch {
 	case err == nil:
 		return result, nil

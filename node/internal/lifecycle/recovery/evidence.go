@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -77,7 +77,7 @@ func (r *Recoverer) keepsRegister(g backup.Generation) bool {
 	home := int(ring.PartitionOf(ring.Hash(record.CutoffKey()), f.Partitions))
 	lost := node.Lost()
 	return lost.Refused == "" && lost.Pending == 0 &&
-		!slices.ContainsFunc(lost.Partitions, func(p api.LostPartition) bool { return p.Partition == home })
+		!slices.ContainsFunc(lost.Partitions, func(p console.LostPartition) bool { return p.Partition == home })
 }
 
 // checkMachines returns nil if every machine that the cloud is running has a node in sight. The missing nodes then have

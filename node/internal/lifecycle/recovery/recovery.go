@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
-	"kai/node/internal/contract/api"
 	"kai/node/ring"
 )
 
@@ -38,7 +38,7 @@ var ErrRecovered = errors.New("the cluster has lost a quorum and continues from 
 // Node is the part of a node that exists once its data path is open.
 type Node interface {
 	// Lost is what kai recover would report.
-	Lost() api.Recovery
+	Lost() console.Recovery
 	// Upgraded reports whether every node of the cluster takes part in recoveries.
 	Upgraded() bool
 	// Upload adds the records that were written since a recovery point to the log, and returns the node's flush era.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 const (
@@ -79,7 +79,7 @@ func (w *watcher) report(ctx context.Context, b *backup.Bucket, all []backup.Rec
 }
 
 // Unacknowledged summarizes the losses that no operator has acknowledged. It is nil if there are none, or if r is nil.
-func (r *Recoverer) Unacknowledged() *api.PossibleLoss {
+func (r *Recoverer) Unacknowledged() *console.PossibleLoss {
 	if r == nil {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (r *Recoverer) Unacknowledged() *api.PossibleLoss {
 	if len(losses) == 0 {
 		return nil
 	}
-	return &api.PossibleLoss{Recoveries: len(losses), From: losses[0].From, To: losses[len(losses)-1].To}
+	return &console.PossibleLoss{Recoveries: len(losses), From: losses[0].From, To: losses[len(losses)-1].To}
 }
 
 // AwaitsAcknowledgement reports whether a recovery may have lost writes, and no operator has acknowledged that. Unlike

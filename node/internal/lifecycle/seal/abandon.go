@@ -3,7 +3,7 @@ package seal
 import (
 	"context"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 )
 
@@ -12,14 +12,14 @@ import (
 // replaces a stored suspension: until the seal is written, the old disks could still win the hibernation.
 func (s *Seal) Abandon(ctx context.Context) error {
 	return s.locked(ctx, func(c *Cluster) error {
-		if err := s.enforce(c.Replica, api.SealEnded); err != nil {
+		if err := s.enforce(c.Replica, console.SealEnded); err != nil {
 			return err
 		}
 		s.halted.Store(false)
-		s.publish(api.SealEnded) // at once, so that nothing reopens the node if its disk fails now
+		s.publish(console.SealEnded) // at once, so that nothing reopens the node if its disk fails now
 		if err := c.Replica.Seal(); err != nil {
 			return err
 		}
-		return cluster.PutMeta(ctx, s.o.Meta, metaName, []byte(api.SealEnded))
+		return cluster.PutMeta(ctx, s.o.Meta, metaName, []byte(console.SealEnded))
 	})
 }

@@ -3,7 +3,7 @@ package seal
 import (
 	"context"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // Halt ends the node until the process exits, because it has heard of a later generation. It stores nothing: without a
@@ -15,8 +15,8 @@ func (s *Seal) Halt(ctx context.Context) error {
 		}
 		s.halted.Store(true)
 		s.interrupted = true // a later End must still store the state
-		err := s.enforce(c.Replica, api.SealEnded)
-		s.publish(api.SealEnded)
+		err := s.enforce(c.Replica, console.SealEnded)
+		s.publish(console.SealEnded)
 		return err
 	})
 }

@@ -20,8 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
@@ -31,14 +31,16 @@ import (
 const metaName = "sealed"
 
 // states is the transition table.
-var states = map[api.SealState]struct {
-	next    []api.SealState
+var states = map[console.SealState]struct {
+	next    []console.SealState
 	durable bool
 }{
-	api.SealOpen:  {next: []api.SealState{api.SealQuiet, api.SealSet, api.SealEnded}},
-	api.SealQuiet: {next: []api.SealState{api.SealOpen, api.SealSet, api.SealEnded}},
-	api.SealSet:   {next: []api.SealState{api.SealOpen, api.SealQuiet, api.SealEnded}, durable: true},
-	api.SealEnded: {durable: true},
+	console.SealOpen:  {next: []console.SealState{console.SealQuiet, console.SealSet, console.SealEnded}},
+	console.SealQuiet: {next: []console.SealState{console.SealOpen, console.SealSet, console.SealEnded}},
+	console.SealSet: {
+		next: []console.SealState{console.SealOpen, console.SealQuiet, console.SealEnded}, durable: true,
+	},
+	console.SealEnded: {durable: true},
 }
 
 // Options configures a Seal.
@@ -76,7 +78,7 @@ type Cluster struct {
 // Seal changes the seal state in a safe order. It implements console.Sealer and is safe for concurrent use.
 type Seal struct {
 	o       Options
-	current atomic.Pointer[api.Sealing]
+	current atomic.Pointer[console.Sealing]
 	cluster atomic.Pointer[Cluster]
 	// suspended is the hibernation that the node waits for, or 0. promised is the same once it is durable.
 	suspended, promised atomic.Uint32
@@ -95,7 +97,7 @@ func New(o Options) *Seal {
 		o.Wall = time.Now
 	}
 	s := &Seal{o: o, lock: make(chan struct{}, 1)}
-	s.publish(api.SealOpen)
+	s.publish(console.SealOpen)
 	return s
 }
 
@@ -110,7 +112,7 @@ func (s *Seal) Attach(c Cluster) error {
 		if err := s.restoreSuspension(c.Replica, number); err != nil {
 			return fmt.Errorf("cannot restore hibernation %d: %w", number, err)
 		}
-	} else if state := api.SealState(stored); state != "" {
+	} else if state := console.SealState(stored); state != "" {
 		if !states[state].durable {
 			return fmt.Errorf("unknown seal state %q in the data directory; run the version that wrote it", state)
 		}
@@ -124,13 +126,13 @@ func (s *Seal) Attach(c Cluster) error {
 }
 
 // State returns the current state.
-func (s *Seal) State() api.SealState { return s.current.Load().State }
+func (s *Seal) State() console.SealState { return s.current.Load().State }
 
 // Ended reports whether the state is ended.
-func (s *Seal) Ended() bool { return s.State() == api.SealEnded }
+func (s *Seal) Ended() bool { return s.State() == console.SealEnded }
 
 // End enters the state ended. The caller has found the cluster's seal in the bucket.
-func (s *Seal) End(ctx context.Context) error { return s.transition(ctx, api.SealEnded) }
+func (s *Seal) End(ctx context.Context) error { return s.transition(ctx, console.SealEnded) }
 
 // Freeze stops all writes on a node that is about to exit. It closes the gate, gives admitted writes the grace period
 // to finish, and seals the replica. When it returns nil, everything that the replica accepted is durable.
@@ -159,14 +161,14 @@ func (s *Seal) locked(ctx context.Context, do func(*Cluster) error) error {
 	}
 }
 
-func (s *Seal) transition(ctx context.Context, to api.SealState) error {
+func (s *Seal) transition(ctx context.Context, to console.SealState) error {
 	return s.locked(ctx, func(c *Cluster) error {
 		switch from := s.State(); {
 		case from == to && !s.interrupted:
 			return nil
 		case from != to && !slices.Contains(states[from].next, to):
 			return errEnded(c)
-		case to != api.SealEnded && s.suspended.Load() != 0:
+		case to != console.SealEnded && s.suspended.Load() != 0:
 			return errors.New("this node is hibernating: wait until the cluster has resumed")
 		}
 		err := s.apply(ctx, c.Replica, to)
@@ -180,7 +182,7 @@ func (s *Seal) transition(ctx context.Context, to api.SealState) error {
 }
 
 // apply changes the node's behavior and its disk in the order that invariants 1 and 2 require.
-func (s *Seal) apply(ctx context.Context, r Replica, state api.SealState) error {
+func (s *Seal) apply(ctx context.Context, r Replica, state console.SealState) error {
 	if states[state].durable {
 		// A stored suspension makes the node ask the bucket anyway. Keeping it leaves the disk usable for a recovery.
 		if err := s.enforce(r, state); err != nil || s.promised.Load() != 0 {
@@ -196,14 +198,14 @@ func (s *Seal) apply(ctx context.Context, r Replica, state api.SealState) error 
 }
 
 // enforce sets the write gate first, so that no new write is admitted while the replica is being sealed.
-func (s *Seal) enforce(r Replica, state api.SealState) error {
+func (s *Seal) enforce(r Replica, state console.SealState) error {
 	suspended := s.suspended.Load() != 0
 	s.o.Lifecycle.SetSeal(state, suspended)
 	r.RefuseReads(suspended)
 	switch {
-	case state == api.SealEnded:
+	case state == console.SealEnded:
 		r.SetVoting(false)
-	case s.frozen || suspended || state == api.SealSet:
+	case s.frozen || suspended || state == console.SealSet:
 		return r.Seal()
 	default:
 		r.Unseal()
@@ -211,8 +213,8 @@ func (s *Seal) enforce(r Replica, state api.SealState) error {
 	return nil
 }
 
-func (s *Seal) publish(state api.SealState) {
-	s.current.Store(&api.Sealing{NodeID: string(s.o.Self), State: state, Since: s.o.Wall().UTC()})
+func (s *Seal) publish(state console.SealState) {
+	s.current.Store(&console.Sealing{NodeID: string(s.o.Self), State: state, Since: s.o.Wall().UTC()})
 }
 
 func errEnded(c *Cluster) error {

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
@@ -58,16 +58,16 @@ func (m *machine) boot(t *testing.T) *Seal {
 	return s
 }
 
-func (m *machine) expect(t *testing.T, s *Seal, want api.SealState) {
+func (m *machine) expect(t *testing.T, s *Seal, want console.SealState) {
 	t.Helper()
-	if s.State() != want || s.o.Lifecycle.Closed() != (want != api.SealOpen) || m.retired != (want == api.SealEnded) ||
-		!m.retired && m.sealed != (want == api.SealSet) {
+	if s.State() != want || s.o.Lifecycle.Closed() != (want != console.SealOpen) || m.retired != (want == console.SealEnded) ||
+		!m.retired && m.sealed != (want == console.SealSet) {
 		t.Errorf("want %s: state %s, closed %v, sealed %v, retired %v", want, s.State(), s.o.Lifecycle.Closed(), m.sealed, m.retired)
 	}
 }
 
 // request asks for a state and expects an error that contains refusal, or none if that is empty.
-func request(t *testing.T, s *Seal, state api.SealState, refusal string) {
+func request(t *testing.T, s *Seal, state console.SealState, refusal string) {
 	t.Helper()
 	_, err := s.Seal(t.Context(), "c", state)
 	if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
@@ -78,18 +78,18 @@ func request(t *testing.T, s *Seal, state api.SealState, refusal string) {
 func TestEveryTransitionAndRestart(t *testing.T) {
 	for from := range states {
 		for to := range states {
-			m := &machine{ended: from == api.SealEnded}
+			m := &machine{ended: from == console.SealEnded}
 			s := m.boot(t)
 			request(t, s, from, "")
-			m.ended = to == api.SealEnded
+			m.ended = to == console.SealEnded
 			want, refusal := to, ""
-			if from == api.SealEnded && to != from {
+			if from == console.SealEnded && to != from {
 				want, refusal = from, "has ended"
 			}
 			request(t, s, to, refusal)
 			m.expect(t, s, want)
-			if want == api.SealQuiet {
-				want = api.SealOpen
+			if want == console.SealQuiet {
+				want = console.SealOpen
 			}
 			m.expect(t, m.boot(t), want)
 		}
@@ -102,48 +102,48 @@ func TestRefusals(t *testing.T) {
 	}
 	m := &machine{}
 	s := m.boot(t)
-	if _, err := s.Seal(t.Context(), "other", api.SealSet); err == nil {
+	if _, err := s.Seal(t.Context(), "other", console.SealSet); err == nil {
 		t.Error("sealed on behalf of another cluster")
 	}
 	m.loading = true
-	request(t, s, api.SealSet, "not bootstrapped")
+	request(t, s, console.SealSet, "not bootstrapped")
 	m.loading = false
 	request(t, s, "shut", "must be open")
-	request(t, s, api.SealEnded, "no seal")
-	request(t, s, api.SealSet, "")
+	request(t, s, console.SealEnded, "no seal")
+	request(t, s, console.SealSet, "")
 	m.ended = true
-	request(t, s, api.SealOpen, "has ended")
-	request(t, s, api.SealQuiet, "has ended")
-	m.expect(t, s, api.SealSet)
+	request(t, s, console.SealOpen, "has ended")
+	request(t, s, console.SealQuiet, "has ended")
+	m.expect(t, s, console.SealSet)
 }
 
 func TestDiskFailure(t *testing.T) {
 	full := errors.New("disk full")
 	m := &machine{diskErr: full}
 	s := m.boot(t)
-	request(t, s, api.SealSet, "disk full")
+	request(t, s, console.SealSet, "disk full")
 	m.diskErr = nil
-	request(t, s, api.SealOpen, "") // undoes the half-applied seal
-	m.expect(t, s, api.SealOpen)
+	request(t, s, console.SealOpen, "") // undoes the half-applied seal
+	m.expect(t, s, console.SealOpen)
 
-	request(t, s, api.SealSet, "")
+	request(t, s, console.SealSet, "")
 	m.diskErr = full
-	request(t, s, api.SealOpen, "disk full")
-	m.expect(t, s, api.SealSet)
+	request(t, s, console.SealOpen, "disk full")
+	m.expect(t, s, console.SealSet)
 }
 
 func TestFreezeOutlastsUndoButNotRestart(t *testing.T) {
 	m := &machine{}
 	s := m.boot(t)
-	request(t, s, api.SealQuiet, "")
+	request(t, s, console.SealQuiet, "")
 	if err := s.Freeze(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
-	request(t, s, api.SealOpen, "")
+	request(t, s, console.SealOpen, "")
 	if !s.o.Lifecycle.Closed() || !m.sealed {
 		t.Error("an undo reopened a frozen node")
 	}
-	m.expect(t, m.boot(t), api.SealOpen)
+	m.expect(t, m.boot(t), console.SealOpen)
 }
 
 func TestSettleWaitsForReplicas(t *testing.T) {
@@ -153,7 +153,7 @@ func TestSettleWaitsForReplicas(t *testing.T) {
 		if _, err := s.Settle(t.Context(), "c"); err == nil {
 			t.Error("an open node settled")
 		}
-		request(t, s, api.SealQuiet, "")
+		request(t, s, console.SealQuiet, "")
 		m.diverged.Store(3)
 		time.AfterFunc(time.Minute, func() { m.diverged.Store(0) })
 		short, cancel := context.WithTimeout(t.Context(), 10*time.Second)

@@ -9,8 +9,8 @@ import (
 	"github.com/cenkalti/backoff/v7"
 	"golang.org/x/sync/errgroup"
 
+	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
@@ -19,7 +19,7 @@ import (
 const settleConcurrency = 8
 
 // Seal implements console.Sealer.
-func (s *Seal) Seal(ctx context.Context, clusterID string, state api.SealState) (api.Sealing, error) {
+func (s *Seal) Seal(ctx context.Context, clusterID string, state console.SealState) (console.Sealing, error) {
 	c, err := s.memberOf(clusterID)
 	if err == nil && state != "" {
 		if err = s.permit(ctx, c, state); err == nil {
@@ -30,15 +30,15 @@ func (s *Seal) Seal(ctx context.Context, clusterID string, state api.SealState) 
 }
 
 // permit checks an operator's request against the bucket.
-func (s *Seal) permit(ctx context.Context, c *Cluster, state api.SealState) error {
+func (s *Seal) permit(ctx context.Context, c *Cluster, state console.SealState) error {
 	if c.Ended == nil {
 		return errors.New("this node has no bucket: set KAI_BACKUP_URL")
 	}
 	if _, ok := states[state]; !ok {
 		return fmt.Errorf("unknown state %q: must be open, quiet, sealed or ended", state)
 	}
-	reopens := state == api.SealOpen || state == api.SealQuiet && s.State() == api.SealSet
-	if !reopens && state != api.SealEnded {
+	reopens := state == console.SealOpen || state == console.SealQuiet && s.State() == console.SealSet
+	if !reopens && state != console.SealEnded {
 		return nil
 	}
 	switch ended, err := c.Ended(ctx); {
@@ -53,13 +53,13 @@ func (s *Seal) permit(ctx context.Context, c *Cluster, state api.SealState) erro
 }
 
 // Settle implements console.Sealer.
-func (s *Seal) Settle(ctx context.Context, clusterID string) (api.Sealing, error) {
+func (s *Seal) Settle(ctx context.Context, clusterID string) (console.Sealing, error) {
 	now := *s.current.Load()
 	c, err := s.memberOf(clusterID)
 	if err != nil {
 		return now, err
 	}
-	if now.State != api.SealQuiet {
+	if now.State != console.SealQuiet {
 		return now, fmt.Errorf("this node is %s, not quiet", now.State)
 	}
 	group, ctx := errgroup.WithContext(ctx)

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 )
 
@@ -29,7 +29,7 @@ func (s *Seal) Locked() bool { return s.lockedDisk.Load() }
 func (s *Seal) restoreSuspension(r Replica, number uint32) error {
 	s.suspended.Store(number)
 	s.promised.Store(number)
-	return s.enforce(r, api.SealOpen)
+	return s.enforce(r, console.SealOpen)
 }
 
 // Suspended returns the hibernation for which the node is suspended, or 0, and whether that would survive a crash.
@@ -45,15 +45,15 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 		switch {
 		case number <= max(s.resumed, s.promised.Load()) || number < s.suspended.Load():
 			return nil
-		case s.State() != api.SealOpen:
+		case s.State() != console.SealOpen:
 			return fmt.Errorf("this node is %s by kai backup seal", s.State())
 		}
 		admitted := !s.o.Lifecycle.Closed()
-		if s.o.Lifecycle.SetSeal(api.SealOpen, true); admitted {
+		if s.o.Lifecycle.SetSeal(console.SealOpen, true); admitted {
 			beat.Sleep(ctx, grace)
 		}
 		s.suspended.Store(number)
-		if err := s.enforce(c.Replica, api.SealOpen); err != nil {
+		if err := s.enforce(c.Replica, console.SealOpen); err != nil {
 			return err
 		}
 		stored, locked := fmt.Sprintf(suspensionFormat, number), s.Locked() || c.Locks != nil && c.Locks()
@@ -72,7 +72,7 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 // Resume ends the suspension for a hibernation. The caller has read in the bucket that the old disks resume from it.
 func (s *Seal) Resume(ctx context.Context, number uint32) error {
 	return s.locked(ctx, func(c *Cluster) error {
-		if s.suspended.Load() != number || s.State() != api.SealOpen {
+		if s.suspended.Load() != number || s.State() != console.SealOpen {
 			return nil
 		}
 		if err := cluster.PutMeta(ctx, s.o.Meta, metaName, nil); err != nil {
@@ -82,6 +82,6 @@ func (s *Seal) Resume(ctx context.Context, number uint32) error {
 		s.promised.Store(0)
 		s.lockedDisk.Store(false)
 		s.suspended.Store(0)
-		return s.enforce(c.Replica, api.SealOpen)
+		return s.enforce(c.Replica, console.SealOpen)
 	})
 }

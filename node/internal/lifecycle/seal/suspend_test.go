@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func TestSuspension(t *testing.T) {
@@ -30,7 +30,7 @@ func TestSuspension(t *testing.T) {
 	s = m.boot(t)
 	expect(s.Resume(ctx, 1), 2)
 	expect(s.Suspend(ctx, 1, 0), 2)
-	request(t, s, api.SealQuiet, "hibernating")
+	request(t, s, console.SealQuiet, "hibernating")
 	expect(s.Resume(ctx, 2), 0)
 	expect(s.Suspend(ctx, 2, 0), 0) // a late request
 	s = m.boot(t)

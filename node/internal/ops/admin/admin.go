@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
@@ -16,12 +16,12 @@ import (
 
 // Topology reports and repairs partition placement. *topology.Topology implements it.
 type Topology interface {
-	FillStatus(*api.Status)
-	Transfer() api.Transfer
-	Ring() api.Ring
-	Plan(api.PlanQuery) (api.Plan, error)
-	Lost() api.Recovery
-	Recover(context.Context) (api.Recovery, error)
+	FillStatus(*console.Status)
+	Transfer() console.Transfer
+	Ring() console.Ring
+	Plan(console.PlanQuery) (console.Plan, error)
+	Lost() console.Recovery
+	Recover(context.Context) (console.Recovery, error)
 }
 
 // Options lists what exists from start-up. No function may wait for the disk: operators ask most when it hangs.
@@ -32,7 +32,7 @@ type Options struct {
 	// Now and ClusterTime are those of package timekeeper. The default of both is time.Now.
 	Now, ClusterTime func() time.Time
 	// Configured describes the cluster until it is bootstrapped.
-	Configured api.Cluster
+	Configured console.Cluster
 	Durability string
 	CacheBytes int64
 
@@ -42,7 +42,7 @@ type Options struct {
 	DataBytes  func() int64
 	// Draining reports whether an operator or a stop has asked for a drain.
 	Draining func() bool
-	Links    func() []api.Link
+	Links    func() []console.Link
 	Refusals func(emit func(cause, fix string, count uint64))
 	Logger   *slog.Logger
 	// Vouch, if not nil, reports whether the node waits for a bucket to confirm that its cluster has not been replaced.
@@ -56,11 +56,11 @@ type Cluster struct {
 	Table    cluster.Table
 	Topology Topology
 	// Backup returns nil without a bucket.
-	Backup func() *api.Backup
+	Backup func() *console.Backup
 	// Version describes the cluster version. It may be nil.
-	Version func() *api.ClusterVersion
+	Version func() *console.ClusterVersion
 	// Loading returns nil unless the initial snapshot is loading in the background. It may be nil.
-	Loading func() *api.Loading
+	Loading func() *console.Loading
 }
 
 // Admin is safe for concurrent use.
@@ -84,11 +84,11 @@ func (a *Admin) Attach(c Cluster) { a.cluster.Store(&c) }
 func (a *Admin) Ready() (ready bool, reasons []string) { return a.o.Lifecycle.Ready() }
 
 // Settled is what /settledz answers.
-func (a *Admin) Settled(ctx context.Context) api.Settlement { return a.o.Lifecycle.Settled(ctx) }
+func (a *Admin) Settled(ctx context.Context) console.Settlement { return a.o.Lifecycle.Settled(ctx) }
 
 // Ring implements console.Operator.
-func (a *Admin) Ring() api.Ring {
-	r := api.Ring{NodeID: string(a.o.Self), Nodes: []api.RingNode{}}
+func (a *Admin) Ring() console.Ring {
+	r := console.Ring{NodeID: string(a.o.Self), Nodes: []console.RingNode{}}
 	c := a.cluster.Load()
 	if c != nil {
 		r = c.Topology.Ring()
@@ -98,15 +98,15 @@ func (a *Admin) Ring() api.Ring {
 }
 
 // Plan implements console.Operator.
-func (a *Admin) Plan(q api.PlanQuery) (api.Plan, error) {
+func (a *Admin) Plan(q console.PlanQuery) (console.Plan, error) {
 	if c := a.cluster.Load(); c != nil {
 		return c.Topology.Plan(q)
 	}
-	return api.Plan{}, cluster.ErrNotBootstrapped
+	return console.Plan{}, cluster.ErrNotBootstrapped
 }
 
 // Lost implements console.Recoverer.
-func (a *Admin) Lost() api.Recovery {
+func (a *Admin) Lost() console.Recovery {
 	r, c := a.withoutBucket(false), a.cluster.Load()
 	switch {
 	case r.Unconfirmed:
@@ -119,19 +119,19 @@ func (a *Admin) Lost() api.Recovery {
 }
 
 // Recover implements console.Recoverer. A recovery continues if its caller disconnects.
-func (a *Admin) Recover() (api.Recovery, error) {
+func (a *Admin) Recover() (console.Recovery, error) {
 	if c := a.cluster.Load(); c != nil {
 		return c.Topology.Recover(context.Background())
 	}
-	return api.Recovery{}, cluster.ErrNotBootstrapped
+	return console.Recovery{}, cluster.ErrNotBootstrapped
 }
 
 // ServeWithoutBucket ends the node's wait for its bucket. The result is Unconfirmed if it was waiting.
-func (a *Admin) ServeWithoutBucket() api.Recovery { return a.withoutBucket(true) }
+func (a *Admin) ServeWithoutBucket() console.Recovery { return a.withoutBucket(true) }
 
 // withoutBucket is a recovery without partitions, which says whether the node waits for its bucket.
-func (a *Admin) withoutBucket(confirmed bool) api.Recovery {
-	r := api.Recovery{NodeID: string(a.o.Self), Cluster: a.o.Configured.Name, Partitions: []api.LostPartition{}}
+func (a *Admin) withoutBucket(confirmed bool) console.Recovery {
+	r := console.Recovery{NodeID: string(a.o.Self), Cluster: a.o.Configured.Name, Partitions: []console.LostPartition{}}
 	if a.o.Vouch != nil {
 		var err error
 		if r.Unconfirmed, err = a.o.Vouch(confirmed); err != nil {

@@ -5,12 +5,11 @@ import (
 	"net/http"
 
 	"kai/node/console"
-	"kai/node/internal/contract/api"
 )
 
 // Drainer is the operator's control over a drain.
 type Drainer interface {
-	Drain() api.Drain
+	Drain() console.Drain
 	SetDrain(on, shrink bool) error
 }
 
@@ -29,7 +28,7 @@ type Source struct {
 	console.SecurityReporter
 	Registrar
 	MetricsHandler http.Handler
-	Config         []api.Setting
+	Config         []console.Setting
 }
 
 // Registrar serves kai backup register.
@@ -43,4 +42,4 @@ var _ console.FullSource = Source{}
 func (s Source) Metrics() http.Handler { return s.MetricsHandler }
 
 // Settings implements console.Source.
-func (s Source) Settings() []api.Setting { return s.Config }
+func (s Source) Settings() []console.Setting { return s.Config }

@@ -3,7 +3,7 @@ package admin
 import (
 	"fmt"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/slow"
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
@@ -12,7 +12,7 @@ import (
 )
 
 // Status implements console.Source. While partitions move, it asks the other nodes for their progress.
-func (a *Admin) Status() api.Status {
+func (a *Admin) Status() console.Status {
 	st := a.LocalStatus()
 	if c := a.cluster.Load(); c != nil {
 		st.Transfer = c.Topology.Transfer()
@@ -21,9 +21,9 @@ func (a *Admin) Status() api.Status {
 }
 
 // LocalStatus is Status without the transfer progress. It never blocks.
-func (a *Admin) LocalStatus() api.Status {
+func (a *Admin) LocalStatus() console.Status {
 	life, c := a.o.Lifecycle.Status(), a.cluster.Load()
-	st := api.Status{
+	st := console.Status{
 		NodeID: string(a.o.Self), Version: a.o.Version, Started: a.o.Started, Now: a.o.Now().UTC(),
 		Lifecycle: life.Lifecycle, Ready: life.Ready, Reasons: life.Reasons,
 		Cluster: a.describeCluster(c), Draining: a.o.Draining(), Store: a.storeStatus(life), Links: a.o.Links(),
@@ -33,7 +33,7 @@ func (a *Admin) LocalStatus() api.Status {
 	}
 	a.o.Refusals(func(cause, fix string, count uint64) {
 		if count > 0 {
-			st.Refusals = append(st.Refusals, api.RefusalCount{Cause: cause, Count: count, Fix: fix})
+			st.Refusals = append(st.Refusals, console.RefusalCount{Cause: cause, Count: count, Fix: fix})
 		}
 	})
 	if c == nil {
@@ -56,22 +56,22 @@ func (a *Admin) LocalStatus() api.Status {
 	return st
 }
 
-func (a *Admin) describeCluster(c *Cluster) api.Cluster {
+func (a *Admin) describeCluster(c *Cluster) console.Cluster {
 	if c == nil {
 		configured := a.o.Configured
 		configured.Founding = a.o.Lifecycle.Bootstrap()
 		return configured
 	}
 	f := c.Founding
-	return api.Cluster{
+	return console.Cluster{
 		ID: f.ClusterID, Name: f.Name, Generation: f.Generation, Founding: lifecycle.Bootstrapped,
 		Quorum: f.Quorum.String(), Partitions: f.Partitions, VNodes: f.VNodes,
 	}
 }
 
-func (a *Admin) storeStatus(life lifecycle.Status) api.Store {
+func (a *Admin) storeStatus(life lifecycle.Status) console.Store {
 	s := a.o.StoreStats()
-	st := api.Store{
+	st := console.Store{
 		Durability: a.o.Durability, CacheBytes: a.o.CacheBytes, DiskBytes: a.o.DataBytes(),
 		CacheHits: uint64(s.Hits), CacheMisses: uint64(s.Misses),
 	}

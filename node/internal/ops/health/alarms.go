@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // The AWS module derives its alarms from these messages, and the Google Cloud module from their attribute "alarm".
 // Neither may change.
 var faultMessages = map[string]string{
-	api.Degraded:    "kai doctor reports a fault: the cluster is degraded",
-	api.Unavailable: "kai doctor reports a fault: the cluster is unavailable",
+	console.Degraded:    "kai doctor reports a fault: the cluster is degraded",
+	console.Unavailable: "kai doctor reports a fault: the cluster is unavailable",
 }
 
 const diskMessage = "kai doctor reports that a disk is running out of space"
@@ -44,15 +44,17 @@ func (c *condition) due(present bool) bool {
 
 func (a *alarms) reset() { a.fault, a.disk = condition{}, condition{} }
 
-func (a *alarms) observe(h api.Health) {
+func (a *alarms) observe(h console.Health) {
 	if a.log == nil {
 		return
 	}
-	if a.fault.due(h.Verdict != api.Healthy) {
+	if a.fault.due(h.Verdict != console.Healthy) {
 		a.log.Error(faultMessages[h.Verdict], "alarm", alarmName(h, h.Verdict),
 			"cause", h.Cause, "next_step", h.NextStep)
 	}
-	at := slices.IndexFunc(h.Findings, func(f api.Finding) bool { return f.ID == "disk_low" || f.ID == "disk_full" })
+	at := slices.IndexFunc(h.Findings, func(f console.Finding) bool {
+		return f.ID == "disk_low" || f.ID == "disk_full"
+	})
 	if a.disk.due(at >= 0) {
 		f := h.Findings[at]
 		a.log.Warn(diskMessage, "alarm", alarmName(h, "disk"), "cause", f.Summary, "next_step", f.Fix)
@@ -60,4 +62,4 @@ func (a *alarms) observe(h api.Health) {
 }
 
 // alarmName is one word, so that a text search finds it in a log that several clusters share.
-func alarmName(h api.Health, kind string) string { return "kai/" + h.Cluster + "/" + kind }
+func alarmName(h console.Health, kind string) string { return "kai/" + h.Cluster + "/" + kind }

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func TestAlarmsRepeatWhileTheirConditionsLast(t *testing.T) {
@@ -20,15 +20,16 @@ func TestAlarmsRepeatWhileTheirConditionsLast(t *testing.T) {
 			alarm            string
 			lines            int
 		}{
-			{api.Degraded, "", 50 * time.Second, "", 0},
-			{api.Healthy, "no_backups", time.Hour, "", 0},
-			{api.Degraded, "", 10*time.Minute + time.Second, "kai/shop/degraded", 10},
-			{api.Unavailable, "", 5 * time.Minute, "kai/shop/unavailable", 5},
-			{api.Healthy, "disk_low", 3*time.Minute + time.Second, "kai/shop/disk", 3},
+			{console.Degraded, "", 50 * time.Second, "", 0},
+			{console.Healthy, "no_backups", time.Hour, "", 0},
+			{console.Degraded, "", 10*time.Minute + time.Second, "kai/shop/degraded", 10},
+			{console.Unavailable, "", 5 * time.Minute, "kai/shop/unavailable", 5},
+			{console.Healthy, "disk_low", 3*time.Minute + time.Second, "kai/shop/disk", 3},
 		} {
 			log.Reset()
 			for began := time.Now(); time.Since(began) < c.lasts; time.Sleep(5 * time.Second) {
-				a.observe(api.Health{Cluster: "shop", Verdict: c.verdict, Findings: []api.Finding{{ID: c.finding}}})
+				findings := []console.Finding{{ID: c.finding}}
+				a.observe(console.Health{Cluster: "shop", Verdict: c.verdict, Findings: findings})
 			}
 			text := log.String()
 			if strings.Count(text, "\n") != c.lines || strings.Count(text, "alarm="+c.alarm) != c.lines {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 )
 
@@ -54,10 +54,10 @@ const (
 type outcome struct{ result, detail string }
 
 func passed(format string, args ...any) outcome {
-	return outcome{api.CheckPassed, fmt.Sprintf(format, args...)}
+	return outcome{console.CheckPassed, fmt.Sprintf(format, args...)}
 }
 
-func skipped(why string) outcome { return outcome{api.CheckSkipped, why} }
+func skipped(why string) outcome { return outcome{console.CheckSkipped, why} }
 
 var (
 	noReports = skipped("no node has reported")
@@ -74,7 +74,7 @@ type assessment struct {
 }
 
 type finding struct {
-	api.Finding
+	console.Finding
 	// A symptom is a lack of replicas. A cause takes replicas out of service.
 	symptom, cause bool
 	// ownFix marks a symptom whose fix is the next step, whatever its cause.
@@ -82,7 +82,7 @@ type finding struct {
 }
 
 // Assess judges the facts. It is a pure function.
-func Assess(f Facts) api.Health {
+func Assess(f Facts) console.Health {
 	var partitions tally
 	for _, state := range classify(&f) {
 		partitions[state]++
@@ -101,12 +101,12 @@ func newAssessment(f *Facts, partitions tally) *assessment {
 }
 
 var severities = []string{
-	api.SeverityCritical, api.SeverityError, api.SeverityWarning, api.SeverityInfo,
+	console.SeverityCritical, console.SeverityError, console.SeverityWarning, console.SeverityInfo,
 }
 
-func (a *assessment) conclude() api.Health {
-	h := api.Health{
-		NodeID: a.Status.NodeID, Cluster: a.Status.Cluster.Name, At: a.Status.Now, Findings: []api.Finding{},
+func (a *assessment) conclude() console.Health {
+	h := console.Health{
+		NodeID: a.Status.NodeID, Cluster: a.Status.Cluster.Name, At: a.Status.Now, Findings: []console.Finding{},
 	}
 	for _, c := range checks {
 		a.check = c.name
@@ -122,11 +122,11 @@ func (a *assessment) conclude() api.Health {
 			o = c.run(a)
 		}
 		if slices.ContainsFunc(a.findings, func(f finding) bool {
-			return f.Check == c.name && f.Severity != api.SeverityInfo
+			return f.Check == c.name && f.Severity != console.SeverityInfo
 		}) {
-			o = outcome{result: api.CheckFailed}
+			o = outcome{result: console.CheckFailed}
 		}
-		h.Checks = append(h.Checks, api.Check{Name: c.name, Result: o.result, Detail: o.detail})
+		h.Checks = append(h.Checks, console.Check{Name: c.name, Result: o.result, Detail: o.detail})
 	}
 	slices.SortStableFunc(a.findings, func(x, y finding) int {
 		return cmp.Compare(slices.Index(severities, x.Severity), slices.Index(severities, y.Severity))
@@ -146,13 +146,13 @@ func (a *assessment) verdict() (verdict, cause, nextStep string) {
 		worst = a.findings[0]
 	}
 	switch worst.Severity {
-	case api.SeverityCritical:
-		verdict = api.Unavailable
-	case api.SeverityError:
-		verdict = api.Degraded
+	case console.SeverityCritical:
+		verdict = console.Unavailable
+	case console.SeverityError:
+		verdict = console.Degraded
 	default:
 		cause, nextStep = a.describeHealthy()
-		return api.Healthy, cause, nextStep
+		return console.Healthy, cause, nextStep
 	}
 	cause, nextStep = worst.Summary, worst.Fix
 	var because []string
@@ -190,7 +190,7 @@ func (a *assessment) describeHealthy() (cause, nextStep string) {
 	}
 	warnings := 0
 	for _, f := range a.findings {
-		if f.Severity == api.SeverityWarning {
+		if f.Severity == console.SeverityWarning {
 			warnings++
 		}
 	}
@@ -214,7 +214,7 @@ func (a *assessment) add(f finding) {
 
 // note adds a finding about the whole cluster.
 func (a *assessment) note(id, severity, summary, fix string, details ...string) {
-	a.add(finding{Finding: api.Finding{ID: id, Severity: severity, Summary: summary, Fix: fix, Details: details}})
+	a.add(finding{Finding: console.Finding{ID: id, Severity: severity, Summary: summary, Fix: fix, Details: details}})
 }
 
 // problem describes a finding that some nodes share.
@@ -233,7 +233,7 @@ func (a *assessment) flag(nodes []*Node, p problem) {
 	if len(nodes) == 0 {
 		return
 	}
-	f := finding{cause: p.cause, Finding: api.Finding{
+	f := finding{cause: p.cause, Finding: console.Finding{
 		ID: p.id, Severity: p.severity, Fix: p.fix, Nodes: ids(nodes),
 		Summary: count(len(nodes), "node") + " " + choose(len(nodes), p.one, cmp.Or(p.many, p.one)),
 	}}
@@ -291,7 +291,7 @@ func (g group) names() string {
 }
 
 // disagreement adds a finding about the nodes that are not in the first, largest group.
-func (a *assessment) disagreement(groups []group, f api.Finding) {
+func (a *assessment) disagreement(groups []group, f console.Finding) {
 	for i, g := range groups {
 		f.Details = append(f.Details, g.names()+": "+g.value)
 		if i > 0 {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
 )
@@ -22,11 +22,11 @@ func nodeID(i int) ring.NodeID { return ring.NodeID(fmt.Sprintf("n%d", i)) }
 
 func goodReport() *Report {
 	return &Report{
-		NodeReport: api.NodeReport{
+		NodeReport: console.NodeReport{
 			Ready: true, DiskSizeBytes: 100 << 30, DiskFreeBytes: 50 << 30, MemoryLimitBytes: 1 << 30,
 			MaxConnections: 100,
 		},
-		Voting: true, Seal: api.SealOpen, WantedConnections: 100, Bucket: &BucketAccess{},
+		Voting: true, Seal: console.SealOpen, WantedConnections: 100, Bucket: &BucketAccess{},
 		Settings: map[string]string{"KAI_EXPIRATION": "false", "KAI_BACKUP_URL": "s3://a"},
 	}
 }
@@ -48,15 +48,15 @@ func flawless(nodes int) *Facts {
 	f := &Facts{
 		Policy: Policy{BootstrapExpect: nodes, ReplaceAfter: 2 * time.Minute, BackupInterval: time.Hour},
 		Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Placement: consecutive(nodes, 12),
-		Status: api.Status{
+		Status: console.Status{
 			NodeID: "n0", Now: now, Started: *ago(time.Minute), Ready: true,
-			Cluster: api.Cluster{ID: "id", Name: "kai", Quorum: "3:2:2", Partitions: 12},
-			Backup:  &api.Backup{Newest: ago(time.Minute), Drill: &api.Drill{At: *ago(time.Hour), OK: true}},
+			Cluster: console.Cluster{ID: "id", Name: "kai", Quorum: "3:2:2", Partitions: 12},
+			Backup:  &console.Backup{Newest: ago(time.Minute), Drill: &console.Drill{At: *ago(time.Hour), OK: true}},
 		},
 	}
 	for i := range nodes {
-		f.Nodes = append(f.Nodes, Node{Report: goodReport(), Node: api.Node{
-			ID: string(nodeID(i)), Slot: i, Zone: fmt.Sprint("zone", i%3), State: api.NodeAlive, Alive: true,
+		f.Nodes = append(f.Nodes, Node{Report: goodReport(), Node: console.Node{
+			ID: string(nodeID(i)), Slot: i, Zone: fmt.Sprint("zone", i%3), State: console.NodeAlive, Alive: true,
 			Version: "v2", Partitions: 1, PeerAddr: fmt.Sprintf("10.0.0.%d:11212", i),
 		}})
 	}
@@ -66,13 +66,13 @@ func flawless(nodes int) *Facts {
 func silence(f *Facts, why, state string, nodes ...int) {
 	for _, i := range nodes {
 		n := &f.Nodes[i]
-		n.Report, n.Silent, n.State, n.Alive = nil, why, state, why != api.SilentDown
+		n.Report, n.Silent, n.State, n.Alive = nil, why, state, why != console.SilentDown
 	}
 }
 
 func lostInGossip(f *Facts, nodes ...int) {
 	for _, i := range nodes {
-		f.Nodes[i].State, f.Nodes[i].Alive = api.NodeDead, false
+		f.Nodes[i].State, f.Nodes[i].Alive = console.NodeDead, false
 	}
 }
 
@@ -87,7 +87,7 @@ func unopened(f *Facts) { f.Placement, f.Status.Cluster.ID, f.Status.Backup = ni
 func loading(r *Report) { r.Loading, r.Voting, r.Ready = true, false, false }
 
 // summarize lists the findings as "id:severity".
-func summarize(h api.Health) string {
+func summarize(h console.Health) string {
 	var all []string
 	for _, f := range h.Findings {
 		all = append(all, f.ID+":"+f.Severity)
@@ -96,7 +96,7 @@ func summarize(h api.Health) string {
 }
 
 func TestVerdict(t *testing.T) {
-	const healthy, degraded, unavailable = api.Healthy, api.Degraded, api.Unavailable
+	const healthy, degraded, unavailable = console.Healthy, console.Degraded, console.Unavailable
 	for _, c := range []struct {
 		name                               string
 		nodes                              int
@@ -104,7 +104,7 @@ func TestVerdict(t *testing.T) {
 		verdict, cause, nextStep, findings string
 	}{
 		{"flawless", 3, func(*Facts) {}, healthy, "Every partition has 3 replicas", "", ""},
-		{"node down", 3, func(f *Facts) { silence(f, api.SilentDown, api.NodeDead, 2) },
+		{"node down", 3, func(f *Facts) { silence(f, console.SilentDown, console.NodeDead, 2) },
 			degraded, "All 12 partitions are under-replicated because 1 node is down", "Restart the failed nodes",
 			"under_replicated:error node_down:error"},
 		{"two nodes for three replicas", 2, func(*Facts) {},
@@ -114,22 +114,22 @@ func TestVerdict(t *testing.T) {
 		{"single node left by a recovery", 1, func(f *Facts) { f.Status.Recoveries.Partitions = 12 },
 			degraded, "under-replicated", "Run at least 3 nodes", "under_replicated:error"},
 		{"quorum lost before gossip notices", 3,
-			func(f *Facts) { silence(f, api.SilentUnreachable, api.NodeAlive, 1, 2) },
+			func(f *Facts) { silence(f, console.SilentUnreachable, console.NodeAlive, 1, 2) },
 			unavailable, "All 12 partitions have no quorum because 2 nodes are unreachable", "Restart stopped nodes",
 			"no_quorum:critical node_unreachable:error"},
 		{"quorum lost for some partitions", 6, func(f *Facts) {
-			silence(f, api.SilentDown, api.NodeDead, 1,
+			silence(f, console.SilentDown, console.NodeDead, 1,
 				2)
 		},
 			unavailable, "4 of 12 partitions have no quorum because 2 nodes are down", "Restart",
 			"no_quorum:critical under_replicated:error node_down:error"},
 		{"two causes", 3, func(f *Facts) {
-			silence(f, api.SilentDown, api.NodeDead, 1)
-			silence(f, api.SilentUnreachable, api.NodeAlive, 2)
+			silence(f, console.SilentDown, console.NodeDead, 1)
+			silence(f, console.SilentUnreachable, console.NodeAlive, 2)
 		}, unavailable, "because 1 node is down and 1 node is unreachable", "Restart",
 			"no_quorum:critical node_down:error node_unreachable:error"},
 		{"quorum lost for good", 3,
-			func(f *Facts) { silence(f, api.SilentDown, api.NodeDead, 1, 2); f.Status.Lost = 12 },
+			func(f *Facts) { silence(f, console.SilentDown, console.NodeDead, 1, 2); f.Status.Lost = 12 },
 			unavailable, "longer than KAI_REPLACE_AFTER because 2 nodes are down", "Restart the missing nodes",
 			"quorum_lost:critical node_down:error"},
 		{"gossip lost a node whose link works", 3, func(f *Facts) { lostInGossip(f, 2) },
@@ -137,22 +137,22 @@ func TestVerdict(t *testing.T) {
 		{"gossip lost a quorum whose links work", 3, func(f *Facts) { lostInGossip(f, 1, 2); f.Status.Lost = 12 },
 			healthy, "Every partition", "Review 1 warning", "gossip_down:warning"},
 		{"write quorum lost for good", 3, func(f *Facts) {
-			silence(f, api.SilentDown, api.NodeDead, 2)
+			silence(f, console.SilentDown, console.NodeDead, 2)
 			f.Quorum, f.Status.Lost = ring.Quorum{N: 3, R: 1, W: 3}, 12
 		}, unavailable, "longer than KAI_REPLACE_AFTER", "kai recover",
 			"quorum_lost:critical node_down:error"},
 		{"a read needs the larger of R and W", 3, func(f *Facts) {
-			silence(f, api.SilentDown, api.NodeDead, 2)
+			silence(f, console.SilentDown, console.NodeDead, 2)
 			f.Quorum = ring.Quorum{N: 3, R: 1, W: 3}
 		}, unavailable, "All 12 partitions have no quorum", "Restart", "no_quorum:critical node_down:error"},
 		{"a move needs a quorum of its new members", 6, func(f *Facts) {
 			f.Placement = []ring.Configuration{{Members: []ring.NodeID{"n0", "n1", "n2"},
 				Next: []ring.NodeID{"n0", "n4", "n5"}}}
-			silence(f, api.SilentDown, api.NodeDead, 4, 5)
+			silence(f, console.SilentDown, console.NodeDead, 4, 5)
 		}, unavailable, "1 of 12 partitions has no quorum", "Restart", "no_quorum:critical node_down:error"},
 		{"not bootstrapped", 2, func(f *Facts) {
 			unopened(f)
-			silence(f, api.SilentUnreachable, api.NodeJoining, 1)
+			silence(f, console.SilentUnreachable, console.NodeJoining, 1)
 		}, unavailable, "not bootstrapped", "KAI_BOOTSTRAP_EXPECT", "not_bootstrapped:critical"},
 		{"all nodes load a snapshot", 3, func(f *Facts) { unopened(f); each(f, loading) },
 			unavailable, "3 nodes are loading a snapshot", "Wait", "loading:critical"},
@@ -170,17 +170,17 @@ func TestVerdict(t *testing.T) {
 		}, degraded, "1 node cannot join", "KAI_BACKUP_URL", "cannot_join:error"},
 		{"another node still loads", 3, func(f *Facts) { loading(f.Nodes[1].Report) },
 			degraded, "under-replicated because 1 node is loading", "Wait", "under_replicated:error loading:info"},
-		{"quiet", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = api.SealQuiet }) },
+		{"quiet", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = console.SealQuiet }) },
 			unavailable, "The cluster is sealed", "--undo", "sealed:critical"},
-		{"one node quiet", 3, func(f *Facts) { f.Nodes[1].Report.Seal = api.SealQuiet },
+		{"one node quiet", 3, func(f *Facts) { f.Nodes[1].Report.Seal = console.SealQuiet },
 			degraded, "1 node refuses writes (sealed)", "--undo", "sealed:error"},
-		{"sealed", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = api.SealSet }) },
+		{"sealed", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = console.SealSet }) },
 			unavailable, "The cluster is sealed", "--undo", "sealed:critical no_write_quorum:critical"},
-		{"ended", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = api.SealEnded }) },
+		{"ended", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = console.SealEnded }) },
 			unavailable, "The cluster has ended", "next generation", "ended:critical no_write_quorum:critical"},
 		{"hibernating", 3, func(f *Facts) {
 			f.Nodes[0].Report.Hibernating = true
-			silence(f, api.SilentDown, api.NodeLeft, 1, 2)
+			silence(f, console.SilentDown, console.NodeLeft, 1, 2)
 		}, unavailable, "The cluster is hibernating", "resumes",
 			"hibernating:critical no_quorum:critical node_stopped:warning"},
 		{"one full disk", 3, func(f *Facts) { f.Nodes[1].Report.DiskFull = true },
@@ -198,20 +198,20 @@ func TestVerdict(t *testing.T) {
 			healthy, "rebalancing is in progress", "", "rebalancing:info"},
 		{"left after a drain", 4, func(f *Facts) {
 			f.Placement, f.Nodes[3].Partitions = consecutive(3, 12), 0
-			silence(f, api.SilentDown, api.NodeLeft, 3)
+			silence(f, console.SilentDown, console.NodeLeft, 3)
 		}, healthy, "Every partition", "", ""},
-		{"stopped for a restart", 3, func(f *Facts) { silence(f, api.SilentDown, api.NodeLeft, 2) },
+		{"stopped for a restart", 3, func(f *Facts) { silence(f, console.SilentDown, console.NodeLeft, 2) },
 			degraded, "because 1 node was shut down", "Start the stopped",
 			"under_replicated:error node_stopped:warning"},
 		{"crashed and replaced", 4, func(f *Facts) {
 			f.Placement, f.Nodes[3].Partitions = consecutive(3, 12), 0
-			silence(f, api.SilentDown, api.NodeDead, 3)
+			silence(f, console.SilentDown, console.NodeDead, 3)
 		}, healthy, "Every partition", "", "node_replaced:info"},
 		{"earlier release", 3, func(f *Facts) {
-			silence(f, api.SilentUnsupported, api.NodeAlive, 1, 2)
+			silence(f, console.SilentUnsupported, console.NodeAlive, 1, 2)
 			f.Nodes[1].Version, f.Nodes[2].Version = "v1", "v1"
 		}, healthy, "2 nodes could not be fully checked", "1 warning", "mixed_versions:warning not_checked:info"},
-		{"slow to report", 3, func(f *Facts) { silence(f, api.SilentTimeout, api.NodeAlive, 1) },
+		{"slow to report", 3, func(f *Facts) { silence(f, console.SilentTimeout, console.NodeAlive, 1) },
 			healthy, "1 node could not be fully checked", "1 warning", "node_silent:warning"},
 		{"another node is cut off", 3,
 			func(f *Facts) { f.Nodes[1].Report.NoQuorum, f.Nodes[1].Report.DownLinks = 12, []string{"n0", "n2"} },
@@ -240,7 +240,7 @@ func TestNodeThatIsCutOffSaysWhy(t *testing.T) {
 	const why = "a node with the same KAI_CLUSTER has a different KAI_GOSSIP_KEY"
 	for _, lost := range []int{0, 12} {
 		f := flawless(3)
-		silence(f, api.SilentDown, api.NodeDead, 1, 2)
+		silence(f, console.SilentDown, console.NodeDead, 1, 2)
 		f.Status.Lost, f.Status.Reasons = lost, []string{"no quorum in reach for 12 of 12 partitions", why}
 		got := Assess(*f).Findings[0]
 		if !slices.Equal(got.Details, []string{why}) || !strings.Contains(got.Fix, "on another node") {
@@ -250,32 +250,32 @@ func TestNodeThatIsCutOffSaysWhy(t *testing.T) {
 }
 
 // checkConsistent requires a fix for every problem, and a failed check for exactly the checks with a problem.
-func checkConsistent(t *testing.T, h api.Health) {
+func checkConsistent(t *testing.T, h console.Health) {
 	t.Helper()
 	failed := map[string]bool{}
 	for _, f := range h.Findings {
-		if f.Severity != api.SeverityInfo {
+		if f.Severity != console.SeverityInfo {
 			if failed[f.Check] = true; f.Fix == "" {
 				t.Errorf("%s has no fix", f.ID)
 			}
 		}
 	}
 	for _, c := range h.Checks {
-		if failed[c.Name] != (c.Result == api.CheckFailed) || c.Result == "" {
+		if failed[c.Name] != (c.Result == console.CheckFailed) || c.Result == "" {
 			t.Errorf("check %s is %q", c.Name, c.Result)
 		}
 	}
 }
 
 func TestFindings(t *testing.T) {
-	port := func(p api.PortSecurity) func(*Facts, *Report) {
+	port := func(p console.PortSecurity) func(*Facts, *Report) {
 		return func(_ *Facts, r *Report) {
 			p.Name, p.Fix = "admin", "set a token"
-			r.Security.Ports = []api.PortSecurity{p}
+			r.Security.Ports = []console.PortSecurity{p}
 		}
 	}
-	file := func(file api.ReloadedFile) func(*Facts, *Report) {
-		return func(_ *Facts, r *Report) { r.Security.Files = []api.ReloadedFile{file} }
+	file := func(file console.ReloadedFile) func(*Facts, *Report) {
+		return func(_ *Facts, r *Report) { r.Security.Files = []console.ReloadedFile{file} }
 	}
 	skew := func(d, uncertainty time.Duration) func(*Facts, *Report) {
 		return func(f *Facts, _ *Report) { f.Nodes[1].Skew, f.Nodes[1].Uncertainty = d, uncertainty }
@@ -313,26 +313,26 @@ func TestFindings(t *testing.T) {
 		{func(f *Facts, _ *Report) { f.Status.Backup.Drill.At = *ago(240 * time.Hour) }, "drill_stale:warning", "",
 			"10 days"},
 		{func(_ *Facts, r *Report) {
-			r.Recent.Refusals = []api.RefusalCount{{Cause: "too_large", Count: 7, Fix: "store less"}}
+			r.Recent.Refusals = []console.RefusalCount{{Cause: "too_large", Count: 7, Fix: "store less"}}
 		}, "refusals:warning", "n1", "Store less."},
-		{func(f *Facts, _ *Report) { f.Status.Refusals = []api.RefusalCount{{Cause: "old", Count: 7}} }, "", "",
+		{func(f *Facts, _ *Report) { f.Status.Refusals = []console.RefusalCount{{Cause: "old", Count: 7}} }, "", "",
 			""},
 		{func(_ *Facts, r *Report) { r.Recent = Recent{Requests: 1000, Errors: 2} }, "requests_failed:warning", "n1",
 			"2 of 1000"},
 		{func(_ *Facts, r *Report) { r.Recent.SheddingSeconds = 12 }, "overloaded:warning", "n1", "for 12 s"},
-		{port(api.PortSecurity{Exposed: true}), "port_unprotected:warning", "n1",
+		{port(console.PortSecurity{Exposed: true}), "port_unprotected:warning", "n1",
 			"admin port without authentication"},
-		{port(api.PortSecurity{Exposed: true, Protected: true}), "port_unencrypted:info", "n1", "Set a token."},
-		{port(api.PortSecurity{}), "", "", ""},
-		{file(api.ReloadedFile{Expires: ago(time.Hour)}), "certificate_expired:error", "n1", "expired 1h ago"},
-		{file(api.ReloadedFile{Expires: ago(-72 * time.Hour)}), "certificate_expiring:warning", "n1", "in 3 days"},
-		{file(api.ReloadedFile{Expires: ago(-720 * time.Hour)}), "", "", ""},
-		{file(api.ReloadedFile{Setting: "KAI_AUTH_FILE", Error: "line 2"}), "file_broken:warning", "n1", "line 2"},
+		{port(console.PortSecurity{Exposed: true, Protected: true}), "port_unencrypted:info", "n1", "Set a token."},
+		{port(console.PortSecurity{}), "", "", ""},
+		{file(console.ReloadedFile{Expires: ago(time.Hour)}), "certificate_expired:error", "n1", "expired 1h ago"},
+		{file(console.ReloadedFile{Expires: ago(-72 * time.Hour)}), "certificate_expiring:warning", "n1", "in 3 days"},
+		{file(console.ReloadedFile{Expires: ago(-720 * time.Hour)}), "", "", ""},
+		{file(console.ReloadedFile{Setting: "KAI_AUTH_FILE", Error: "line 2"}), "file_broken:warning", "n1", "line 2"},
 		{func(_ *Facts, r *Report) { r.WantedConnections = 4096 }, "open_files:warning", "n1", "100 of 4096"},
 		{func(_ *Facts, r *Report) { r.Connections = 95 }, "connections:warning", "n1", "95 of 100"},
 		{func(_ *Facts, r *Report) { r.MemoryBytes = 2 << 30 }, "memory:warning", "n1", "2.0 GiB of 1.0 GiB"},
 		{func(_ *Facts, r *Report) {
-			r.Tracing = api.TraceExport{Destination: "http://c", Problem: "9 spans lost", Fix: "sample less"}
+			r.Tracing = console.TraceExport{Destination: "http://c", Problem: "9 spans lost", Fix: "sample less"}
 		}, "spans_dropped:warning", "n1", "9 spans lost"},
 	} {
 		t.Run(fmt.Sprint(i, c.finding), func(t *testing.T) {
@@ -369,7 +369,7 @@ func TestTextFromOtherNodesStaysText(t *testing.T) {
 	const hostile = "a\x1b[2J\r\n\u009b\u202e\xffz"
 	f := flawless(3)
 	f.Nodes[1].ID, f.Nodes[2].Version, f.Nodes[1].Report.Bucket.Error = hostile, hostile, hostile
-	f.Nodes[2].Report.Recent.Refusals = []api.RefusalCount{{Cause: hostile, Fix: hostile, Count: 1}}
+	f.Nodes[2].Report.Recent.Refusals = []console.RefusalCount{{Cause: hostile, Fix: hostile, Count: 1}}
 	if text := fmt.Sprint(Assess(*f)); strings.ContainsAny(text, "\x1b\r\n\u009b\u202e") ||
 		!strings.Contains(text, "a [2J") {
 		t.Errorf("got %q", text)
@@ -377,7 +377,7 @@ func TestTextFromOtherNodesStaysText(t *testing.T) {
 }
 
 func TestSharedSettingsRevealOnlyWhetherASecretIsSet(t *testing.T) {
-	got := SharedSettings([]api.Setting{
+	got := SharedSettings([]console.Setting{
 		{Name: "KAI_ADMIN_TOKEN", Value: "one,two"}, {Name: "KAI_GOSSIP_KEY"}, {Name: "KAI_BACKUP_KEY", Value: "key"},
 		{Name: "KAI_EXPIRATION", Value: "true"}, {Name: "KAI_ZONE", Value: "a"},
 	})
@@ -387,19 +387,19 @@ func TestSharedSettingsRevealOnlyWhetherASecretIsSet(t *testing.T) {
 }
 
 func TestStatusOfAnEarlierRelease(t *testing.T) {
-	status := func(linkUp bool, reasons ...string) api.Status {
+	status := func(linkUp bool, reasons ...string) console.Status {
 		f := flawless(3)
 		st := f.Status
 		st.Ready, st.Reasons = len(reasons) == 0, reasons
 		for _, n := range f.Nodes {
 			st.Nodes = append(st.Nodes, n.Node)
 		}
-		st.Links = []api.Link{{Node: "n1", Up: linkUp}, {Node: "n2", Up: linkUp}}
+		st.Links = []console.Link{{Node: "n1", Up: linkUp}, {Node: "n2", Up: linkUp}}
 		return st
 	}
 	oneDown, cutOff := status(true), status(false, "no quorum in reach for 12 of 12 partitions")
 	oneDown.Links[0].Up = false
-	for want, st := range map[string]api.Status{
+	for want, st := range map[string]console.Status{
 		"healthy not_checked:info":                                               status(true),
 		"degraded node_unreachable:error not_checked:info":                       oneDown,
 		"unavailable not_ready:critical not_checked:info":                        status(true, "this node is sealed"),
@@ -418,7 +418,7 @@ func TestOwnership(t *testing.T) {
 	f.Placement = consecutive(6, 6)
 	f.Placement[3].Next = []ring.NodeID{"n3", "n4", "n0"}
 	f.Placement[4].Members = []ring.NodeID{"n4", "n5"}
-	silence(f, api.SilentDown, api.NodeDead, 1, 2)
+	silence(f, console.SilentDown, console.NodeDead, 1, 2)
 	o := ownership(f)
 	owners := make([]uint16, len(o.Owners)/2)
 	if _, err := binary.Decode(o.Owners, binary.LittleEndian, owners); err != nil {

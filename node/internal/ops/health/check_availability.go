@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 )
 
@@ -16,17 +16,17 @@ func checkCluster(a *assessment) outcome {
 	}
 	loading := a.reportsWhere(func(r *Report) bool { return r.Loading })
 	if !a.open() && !slices.Contains(ids(loading), a.Status.NodeID) {
-		a.note("not_bootstrapped", api.SeverityCritical, "The cluster is not bootstrapped yet",
+		a.note("not_bootstrapped", console.SeverityCritical, "The cluster is not bootstrapped yet",
 			"Start KAI_BOOTSTRAP_EXPECT nodes with the same KAI_CLUSTER. If they run, check KAI_DISCOVERY and that "+
 				"the gossip port is open for TCP and UDP. `kai status` shows what else this node waits for.",
 			a.Status.Reasons...)
 		return outcome{}
 	}
-	severity := api.SeverityInfo // checkPartitions reports the replicas that are missing meanwhile
+	severity := console.SeverityInfo // checkPartitions reports the replicas that are missing meanwhile
 	if !a.open() {
-		severity = api.SeverityCritical
+		severity = console.SeverityCritical
 		if len(a.reportsWhere(func(r *Report) bool { return r.Ready && r.NoQuorum == 0 })) > 0 {
-			severity = api.SeverityError
+			severity = console.SeverityError
 		}
 	}
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Refused }), problem{
@@ -48,13 +48,13 @@ func checkCluster(a *assessment) outcome {
 	a.closed("ended", "has ended",
 		"Stop these nodes, unless an unattended recovery is waiting for their data. Nodes with empty data "+
 			"directories start the next generation from the bucket.",
-		func(n *Node) bool { return n.is(lifecycle.Sealed) && n.Report.Seal == api.SealEnded })
+		func(n *Node) bool { return n.is(lifecycle.Sealed) && n.Report.Seal == console.SealEnded })
 	a.closed("hibernating", "is hibernating",
 		"Start the stopped nodes again, or start empty ones. The cluster then resumes by itself.",
 		func(n *Node) bool { return n.is(lifecycle.Hibernating) })
 	a.closed("sealed", "is sealed and refuses writes",
 		"Let `kai backup seal` finish, or resume writes with `kai backup seal --undo`.",
-		func(n *Node) bool { return n.is(lifecycle.Sealed) && n.Report.Seal != api.SealEnded })
+		func(n *Node) bool { return n.is(lifecycle.Sealed) && n.Report.Seal != console.SealEnded })
 	return passed("bootstrapped with quorum %s", a.Status.Cluster.Quorum)
 }
 
@@ -63,13 +63,13 @@ func (a *assessment) closed(id, state, fix string, match func(*Node) bool) {
 	nodes := a.nodesWhere(match)
 	open := func(n *Node) bool { return !n.is(lifecycle.Sealed) && !n.is(lifecycle.Hibernating) }
 	if len(nodes) > 0 && !slices.ContainsFunc(a.reporting, open) {
-		a.add(finding{cause: true, Finding: api.Finding{
-			ID: id, Severity: api.SeverityCritical, Summary: "The cluster " + state, Fix: fix, Nodes: ids(nodes),
+		a.add(finding{cause: true, Finding: console.Finding{
+			ID: id, Severity: console.SeverityCritical, Summary: "The cluster " + state, Fix: fix, Nodes: ids(nodes),
 		}})
 		return
 	}
 	a.flag(nodes, problem{
-		id: id, severity: api.SeverityError, fix: fix, cause: true,
+		id: id, severity: console.SeverityError, fix: fix, cause: true,
 		one: "refuses writes (" + id + ")", many: "refuse writes (" + id + ")",
 	})
 }
@@ -101,7 +101,7 @@ func checkPartitions(a *assessment) outcome {
 		return fmt.Sprintf("%d of %s %s", n, count(total, "partition"), choose(n, one, many))
 	}
 	symptom := func(id, severity, summary, fix string, details ...string) {
-		a.add(finding{symptom: true, Finding: api.Finding{
+		a.add(finding{symptom: true, Finding: console.Finding{
 			ID: id, Severity: severity, Summary: summary, Fix: fix, Details: details,
 		}})
 	}
@@ -113,8 +113,8 @@ func checkPartitions(a *assessment) outcome {
 	// Status.Lost goes by gossip alone. A partition whose replicas answer over their links is not lost.
 	lost := min(a.Status.Lost, a.partitions[noQuorum])
 	if lost > 0 {
-		a.add(finding{symptom: true, ownFix: true, Finding: api.Finding{
-			ID: "quorum_lost", Severity: api.SeverityCritical, Details: ownReasons,
+		a.add(finding{symptom: true, ownFix: true, Finding: console.Finding{
+			ID: "quorum_lost", Severity: console.SeverityCritical, Details: ownReasons,
 			Summary: some(lost, "has", "have") + " had no quorum for longer than KAI_REPLACE_AFTER",
 			Fix: "Restart the missing nodes on their disks, which loses no data. If they are running, repair the " +
 				"network. " + askAnother + " Only if the disks are gone for good, run `kai recover`.",
@@ -122,20 +122,20 @@ func checkPartitions(a *assessment) outcome {
 	}
 	// A single node has no replica to bring back: flagDamage has the advice for its damage.
 	if n := a.partitions[noQuorum]; n > lost && (!a.singleNode() || a.ownReport().Damage == nil) {
-		symptom("no_quorum", api.SeverityCritical, some(n, "has", "have")+" no quorum",
+		symptom("no_quorum", console.SeverityCritical, some(n, "has", "have")+" no quorum",
 			"Bring their replicas back; until then, reads and writes of their keys fail. "+askAnother, ownReasons...)
 	}
 	if n := a.partitions[readOnly]; n > 0 {
-		symptom("no_write_quorum", api.SeverityCritical, some(n, "refuses", "refuse")+" writes",
+		symptom("no_write_quorum", console.SeverityCritical, some(n, "refuses", "refuse")+" writes",
 			"Too few of their replicas can store writes. Resolve the other findings.")
 	}
 	switch n, live := a.partitions[underReplicated], len(a.alive()); {
 	case a.singleNode():
-		severity := api.SeverityWarning
+		severity := console.SeverityWarning
 		fix := fmt.Sprintf("This suits development. For redundancy, add nodes until there are %d, with KAI_QUORUM=%s "+
 			"and a KAI_DISCOVERY that finds this node.", a.Quorum.N, a.Quorum)
 		if a.Quorum.N == 1 {
-			severity = api.SeverityInfo
+			severity = console.SeverityInfo
 			fix = "This suits development. KAI_QUORUM cannot change, so redundancy needs a new cluster of three " +
 				"nodes with KAI_QUORUM=3:2:2, KAI_BOOTSTRAP_EXPECT=3 and KAI_DISCOVERY. Stop the clients, run " +
 				"`kai export FILE` here, and `kai import FILE` there."
@@ -150,10 +150,10 @@ func checkPartitions(a *assessment) outcome {
 			fix = fmt.Sprintf("Run at least %d nodes, as KAI_QUORUM=%s requires. The cluster has %s.",
 				a.Quorum.N, a.Quorum, count(live, "live node"))
 		}
-		symptom("under_replicated", api.SeverityError, summary, fix)
+		symptom("under_replicated", console.SeverityError, summary, fix)
 	}
 	if n := a.Status.Moving; n > 0 {
-		a.note("rebalancing", api.SeverityInfo, some(n, "is", "are")+" moving to other nodes",
+		a.note("rebalancing", console.SeverityInfo, some(n, "is", "are")+" moving to other nodes",
 			"No action is needed. `kai ring` shows the progress.")
 	}
 	if progress := a.loadProgress(); progress != "" {
@@ -167,33 +167,33 @@ func checkPartitions(a *assessment) outcome {
 
 func checkNodes(a *assessment) outcome {
 	a.checkAbsentNodes()
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == api.SilentTimeout }), problem{
-		id: "node_silent", severity: api.SeverityWarning, one: "did not report in time", detail: address,
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == console.SilentTimeout }), problem{
+		id: "node_silent", severity: console.SeverityWarning, one: "did not report in time", detail: address,
 		fix: "Run `kai doctor` again. If it persists, check the CPU, memory and network of these nodes.",
 	})
 	abstains := func(r *Report) bool { return !r.Voting && !r.Loading && !r.Hibernating && r.DiskFailure == "" }
 	a.flag(a.reportsWhere(abstains), problem{
-		id: "not_voting", severity: api.SeverityError, one: "does not vote", many: "do not vote", cause: true,
+		id: "not_voting", severity: console.SeverityError, one: "does not vote", many: "do not vote", cause: true,
 		fix: "Follow the reason that the node gives, and see docs/disaster-recovery.md.", detail: reasons,
 	})
 	socketLost := func(r *Report) bool { return strings.Contains(strings.Join(r.Reasons, "\n"), lifecycle.SocketLost) }
 	a.flag(a.reportsWhere(socketLost), problem{
-		id: "socket_lost", severity: api.SeverityError, cause: true, detail: reasons,
+		id: "socket_lost", severity: console.SeverityError, cause: true, detail: reasons,
 		one: "has lost its Unix socket", many: "have lost their Unix sockets",
 		fix: "Make the path available again, as the node's reason says.",
 	})
 	if a.partitions[noQuorum] == 0 { // otherwise all nodes are likely to say so
 		cutOff := func(n *Node) bool { return n.Report != nil && n.Report.NoQuorum > 0 && n.Slot >= 0 }
 		a.flag(a.nodesWhere(cutOff), problem{
-			id: "node_cut_off", severity: api.SeverityError, detail: reasons,
+			id: "node_cut_off", severity: console.SeverityError, detail: reasons,
 			one: "reaches no quorum for some partitions", many: "reach no quorum for some partitions",
 			fix: "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
 		})
 	}
 	a.checkLinks()
 	a.flagSlow()
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == api.NodeDead && n.Report != nil }), problem{
-		id: "gossip_down", severity: api.SeverityWarning,
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == console.NodeDead && n.Report != nil }), problem{
+		id: "gossip_down", severity: console.SeverityWarning,
 		detail: func(n *Node) string { return "gossip address " + n.GossipAddr },
 		one:    "answers, but gossip reports it dead", many: "answer, but gossip reports them dead",
 		fix: "If that is not the node's address, correct KAI_ADVERTISE or its DNS record. Otherwise check that the " +
@@ -205,7 +205,7 @@ func checkNodes(a *assessment) outcome {
 	a.flagState(lifecycle.Stopping, func(n *Node) string { return n.lifecycle().Reason })
 	// Gossip shows a drain also for a node that is stopping or gives no report.
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Draining }), problem{
-		id: "draining", severity: api.SeverityInfo, one: "is draining", many: "are draining",
+		id: "draining", severity: console.SeverityInfo, one: "is draining", many: "are draining",
 		detail: func(n *Node) string { return "holds " + count(n.Partitions, "partition") },
 	})
 	return passed("%s up", count(len(a.alive()), "node"))
@@ -215,7 +215,7 @@ func checkNodes(a *assessment) outcome {
 func (a *assessment) flagState(state lifecycle.State, detail func(*Node) string) {
 	name := string(state)
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.is(state) && !n.Report.Loading }), problem{
-		id: name, severity: api.SeverityInfo, one: "is " + name, many: "are " + name, detail: detail,
+		id: name, severity: console.SeverityInfo, one: "is " + name, many: "are " + name, detail: detail,
 	})
 }
 
@@ -223,33 +223,33 @@ func (a *assessment) flagState(state lifecycle.State, detail func(*Node) string)
 func (a *assessment) checkAbsentNodes() {
 	absent := func(silent string, left, holds bool) []*Node {
 		return a.nodesWhere(func(n *Node) bool {
-			return n.Silent == silent && (n.State == api.NodeLeft) == left && (n.Partitions > 0) == holds
+			return n.Silent == silent && (n.State == console.NodeLeft) == left && (n.Partitions > 0) == holds
 		})
 	}
 	takeover := fmt.Sprintf("After KAI_REPLACE_AFTER (%s), spare or new nodes take over the partitions that still "+
 		"have a quorum.", span(a.ReplaceAfter))
-	a.flag(absent(api.SilentDown, false, true), problem{
-		id: "node_down", severity: api.SeverityError, one: "is down", many: "are down", cause: true,
+	a.flag(absent(console.SilentDown, false, true), problem{
+		id: "node_down", severity: console.SeverityError, one: "is down", many: "are down", cause: true,
 		detail: address,
 		fix:    "Restart the failed nodes on their disks, or repair the network. " + takeover,
 	})
 	unreachable := problem{
-		id: "node_unreachable", severity: api.SeverityError, one: "is unreachable", many: "are unreachable",
+		id: "node_unreachable", severity: console.SeverityError, one: "is unreachable", many: "are unreachable",
 		cause: true, detail: a.linkDetail,
 		fix: "Restart stopped nodes on their disks. If they run, check that their KAI_PEER_LISTEN port is open to " +
 			"this node, and that they have the same cluster secret or authority, if any.",
 	}
-	a.flag(absent(api.SilentUnreachable, false, true), unreachable)
-	a.flag(absent(api.SilentDown, true, true), problem{
-		id: "node_stopped", severity: api.SeverityWarning, cause: true, detail: address,
+	a.flag(absent(console.SilentUnreachable, false, true), unreachable)
+	a.flag(absent(console.SilentDown, true, true), problem{
+		id: "node_stopped", severity: console.SeverityWarning, cause: true, detail: address,
 		one: "was shut down and still holds partitions", many: "were shut down and still hold partitions",
 		fix: "Start the stopped nodes again. " + takeover,
 	})
-	unreachable.id, unreachable.severity, unreachable.cause = "spare_unreachable", api.SeverityWarning, false
+	unreachable.id, unreachable.severity, unreachable.cause = "spare_unreachable", console.SeverityWarning, false
 	unreachable.one, unreachable.many = "without partitions is unreachable", "without partitions are unreachable"
-	a.flag(absent(api.SilentUnreachable, false, false), unreachable)
-	a.flag(absent(api.SilentDown, false, false), problem{
-		id: "node_replaced", severity: api.SeverityInfo, detail: address,
+	a.flag(absent(console.SilentUnreachable, false, false), unreachable)
+	a.flag(absent(console.SilentDown, false, false), problem{
+		id: "node_replaced", severity: console.SeverityInfo, detail: address,
 		one: "is down and holds no partitions", many: "are down and hold no partitions",
 	})
 }
@@ -270,7 +270,7 @@ func (a *assessment) checkLinks() {
 		return strings.Join(peers, ", ")
 	}
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Report != nil && broken(n) != "" }), problem{
-		id: "link_down", severity: api.SeverityWarning, one: "cannot reach some live nodes",
+		id: "link_down", severity: console.SeverityWarning, one: "cannot reach some live nodes",
 		detail: func(n *Node) string { return "no link to " + broken(n) },
 		fix:    "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
 	})

@@ -3,7 +3,7 @@ package health
 import (
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // The limits follow the alerts KaiBackupTooOld, KaiBackupMissing, KaiRecoveryPointTooOld and KaiDrillOverdue.
@@ -18,13 +18,14 @@ var noBucket = skipped("KAI_BACKUP_URL is not set")
 
 func checkBucket(a *assessment) outcome {
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Bucket != nil && r.Bucket.Error != "" }), problem{
-		id: "bucket_access", severity: api.SeverityError, one: "cannot use the backup bucket",
+		id: "bucket_access", severity: console.SeverityError, one: "cannot use the backup bucket",
 		detail: func(n *Node) string { return n.Report.Bucket.Error },
 		fix: "Check KAI_BACKUP_URL, that the bucket exists and is reachable, and that the nodes' credentials may " +
 			"list, read and write it.",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Bucket != nil && r.Bucket.OtherClusters != "" }), problem{
-		id: "bucket_shared", severity: api.SeverityWarning, one: "finds another cluster's name in the bucket's prefix",
+		id: "bucket_shared", severity: console.SeverityWarning,
+		one:    "finds another cluster's name in the bucket's prefix",
 		many:   "find another cluster's name in the bucket's prefix",
 		detail: func(n *Node) string { return n.Report.Bucket.OtherClusters },
 		fix: "Give each cluster its own prefix in KAI_BACKUP_URL: nodes of release 0.4.0 and earlier prune every " +
@@ -38,7 +39,7 @@ func checkBucket(a *assessment) outcome {
 	case len(having) == 0:
 		return noBucket
 	case len(pending) > 0:
-		return outcome{api.CheckPending, "waiting for the bucket to answer " + count(len(pending), "node")}
+		return outcome{console.CheckPending, "waiting for the bucket to answer " + count(len(pending), "node")}
 	}
 	return passed("%s can list, read and write it", count(len(having), "node"))
 }
@@ -46,24 +47,24 @@ func checkBucket(a *assessment) outcome {
 func checkBackups(a *assessment) outcome {
 	b, now := a.Status.Backup, a.Status.Now
 	if b == nil {
-		a.note("no_backups", api.SeverityWarning, "Backups are off",
+		a.note("no_backups", console.SeverityWarning, "Backups are off",
 			"Set KAI_BACKUP_URL on every node. Replicas do not protect against deletions or the loss of all disks.")
 		return outcome{}
 	}
 	a.flagPossibleLoss(b.PossibleLoss)
 	failing := a.reportsWhere(func(r *Report) bool { return r.BackupError != "" })
 	a.flag(failing, problem{
-		id: "backup_errors", severity: api.SeverityWarning, one: "reports a backup error",
+		id: "backup_errors", severity: console.SeverityWarning, one: "reports a backup error",
 		many:   "report backup errors",
 		detail: func(n *Node) string { return n.Report.BackupError },
 		fix:    "Remove the cause that the error names. The nodes retry by themselves.",
 	})
 	const create = "Resolve any bucket or backup error, then run `kai backup create`."
 	if b.Newest == nil && b.Inherited == nil {
-		severity, fix := api.SeverityWarning, create
+		severity, fix := console.SeverityWarning, create
 		switch scheduled := a.BackupInterval > 0; {
 		case scheduled && a.longestUptime() > firstSnapshotWithin:
-			severity = api.SeverityError
+			severity = console.SeverityError
 		case scheduled && b.LastError == "" && len(failing) == 0:
 			fix = "Wait for the first scheduled snapshot, or run `kai backup create`."
 		}
@@ -80,7 +81,7 @@ func checkBackups(a *assessment) outcome {
 		stale = a.longestUptime() > firstSnapshotWithin && age > staleIntervals*a.BackupInterval
 	}
 	if a.BackupInterval > 0 && stale {
-		a.note("backup_stale", api.SeverityError,
+		a.note("backup_stale", console.SeverityError,
 			"The newest snapshot is "+span(age)+" old, but KAI_BACKUP_INTERVAL is "+span(a.BackupInterval), create)
 	}
 	if b.RecoveryPoint == nil {
@@ -88,13 +89,13 @@ func checkBackups(a *assessment) outcome {
 	}
 	lag := now.Sub(*b.RecoveryPoint)
 	if lag < -maxSkew {
-		a.note("recovery_point_ahead", api.SeverityWarning, "The recovery point is "+span(-lag)+" in the future",
+		a.note("recovery_point_ahead", console.SeverityWarning, "The recovery point is "+span(-lag)+" in the future",
 			"Check that the clocks are right: they are behind, or have been ahead. Writes are still backed up, but "+
 				"`kai backup restore --time` refuses the times until the clocks have caught up with the log.")
 		return outcome{}
 	}
 	if lag > recoveryPointSlack+staleIntervals*time.Duration(b.ContinuousSeconds*float64(time.Second)) {
-		a.note("recovery_point_stale", api.SeverityError, "Continuous backup is "+span(lag)+" behind",
+		a.note("recovery_point_stale", console.SeverityError, "Continuous backup is "+span(lag)+" behind",
 			"Resolve any bucket or backup error. Every partition needs a quorum, and every node the same "+
 				"KAI_BACKUP_CONTINUOUS.")
 	}
@@ -115,17 +116,17 @@ func checkDrill(a *assessment) outcome {
 	case b == nil:
 		return noBucket
 	case b.Drill == nil:
-		a.note("no_drill", api.SeverityInfo, "No restore drill is recorded", fix)
+		a.note("no_drill", console.SeverityInfo, "No restore drill is recorded", fix)
 		return skipped("none is recorded")
 	}
 	d := a.Status.Backup.Drill
 	age := a.Status.Now.Sub(d.At)
 	switch {
 	case !d.OK:
-		a.note("drill_failed", api.SeverityError, "The last restore drill failed "+span(age)+" ago",
+		a.note("drill_failed", console.SeverityError, "The last restore drill failed "+span(age)+" ago",
 			"Run `kai backup verify --read-data`, take a new snapshot, and repeat `kai backup drill`.", d.Error)
 	case age > staleDrill:
-		a.note("drill_stale", api.SeverityWarning, "The last restore drill was "+span(age)+" ago", fix)
+		a.note("drill_stale", console.SeverityWarning, "The last restore drill was "+span(age)+" ago", fix)
 	}
 	return passed("passed %s ago", span(age))
 }

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func TestRecoveryPointInTheFutureIsAFinding(t *testing.T) {
@@ -15,7 +15,8 @@ func TestRecoveryPointInTheFutureIsAFinding(t *testing.T) {
 		f := flawless(3)
 		f.Status.Backup.ContinuousSeconds, f.Status.Backup.RecoveryPoint = 1, new(f.Status.Now.Add(lead))
 		findings := Assess(*f).Findings
-		if slices.ContainsFunc(findings, func(f api.Finding) bool { return f.ID == "recovery_point_ahead" }) != want {
+		isAhead := func(f console.Finding) bool { return f.ID == "recovery_point_ahead" }
+		if slices.ContainsFunc(findings, isAhead) != want {
 			t.Errorf("with a recovery point %s ahead, the findings are %+v", lead, findings)
 		}
 	}
@@ -26,7 +27,7 @@ func TestInheritedSnapshotCountsUntilTheClusterShouldHaveItsOwn(t *testing.T) {
 		f := flawless(3)
 		f.Status.Started = f.Status.Now.Add(-uptime)
 		f.Status.Backup.Newest = nil
-		f.Status.Backup.Inherited = &api.Inherited{Snapshot: "s", Cut: f.Status.Now.Add(-30 * 24 * time.Hour)}
+		f.Status.Backup.Inherited = &console.Inherited{Snapshot: "s", Cut: f.Status.Now.Add(-30 * 24 * time.Hour)}
 		for _, n := range f.Nodes {
 			n.Report.UptimeSeconds = uptime.Seconds()
 		}

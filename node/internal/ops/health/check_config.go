@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/host/config"
 )
 
@@ -41,7 +41,7 @@ func (r *Report) setting(name string) string {
 }
 
 // SharedSettings returns the part of a node's settings that is compared with other nodes'.
-func SharedSettings(all []api.Setting) map[string]string {
+func SharedSettings(all []console.Setting) map[string]string {
 	shared := map[string]string{}
 	for _, s := range all {
 		switch isValue := slices.Contains(sharedValues, s.Name); {
@@ -63,16 +63,16 @@ func checkSettings(a *assessment) outcome {
 		if len(groups) < 2 {
 			continue
 		}
-		severity := api.SeverityWarning
+		severity := console.SeverityWarning
 		if name == backupKey || name == "KAI_BACKUP_URL" { // such a node takes no part in the snapshots
-			severity = api.SeverityError
+			severity = console.SeverityError
 		}
 		fix := "Set the same " + name + " on every node, and restart the changed nodes one at a time."
 		if name == backupKey {
 			fix += " Keep every key that `kai backup keys` shows in use, in a comma-separated list, or its " +
 				"snapshots cannot be restored."
 		}
-		a.disagreement(groups, api.Finding{
+		a.disagreement(groups, console.Finding{
 			ID: "settings_differ", Severity: severity, Summary: name + " differs between nodes", Fix: fix,
 		})
 	}
@@ -88,13 +88,13 @@ func checkVersions(a *assessment) outcome {
 	const upgrade = "Finish the rolling upgrade. Some features stay off until every node runs the new release."
 	groups := groupBy(a.alive(), func(n *Node) string { return n.Version })
 	if len(groups) > 1 {
-		a.disagreement(groups, api.Finding{
-			ID: "mixed_versions", Severity: api.SeverityWarning,
+		a.disagreement(groups, console.Finding{
+			ID: "mixed_versions", Severity: console.SeverityWarning,
 			Summary: fmt.Sprintf("The nodes run %d different versions", len(groups)), Fix: upgrade,
 		})
 	}
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == api.SilentUnsupported }), problem{
-		id: "not_checked", severity: api.SeverityInfo,
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == console.SilentUnsupported }), problem{
+		id: "not_checked", severity: console.SeverityInfo,
 		one: "is up, but too old to report on itself", many: "are up, but too old to report on themselves",
 		fix: "Upgrade them to have their disks, clocks, settings, ports and bucket access checked.",
 	})
@@ -110,12 +110,12 @@ func checkZones(a *assessment) outcome {
 	case a.singleNode():
 		return skipped("the cluster is a single node")
 	case len(zones) == 0:
-		a.note("no_zones", api.SeverityInfo, "No node has a zone, so replicas may share a failure domain",
+		a.note("no_zones", console.SeverityInfo, "No node has a zone, so replicas may share a failure domain",
 			"If the nodes are in several zones or racks, set KAI_ZONE on every node.")
 		return skipped("KAI_ZONE is not set")
 	}
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Alive && n.Zone == "" }), problem{
-		id: "zone_missing", severity: api.SeverityWarning,
+		id: "zone_missing", severity: console.SeverityWarning,
 		one: "has no zone, so all zones are ignored", many: "have no zone, so all zones are ignored",
 		fix: "Set KAI_ZONE on every node.",
 	})
@@ -124,7 +124,7 @@ func checkZones(a *assessment) outcome {
 		spread = append(spread, z.value+": "+count(len(z.nodes), "node"))
 	}
 	if n := a.Status.SingleZoneQuorum; n > 0 {
-		a.note("single_zone_quorum", api.SeverityWarning,
+		a.note("single_zone_quorum", console.SeverityWarning,
 			"An outage of one zone would leave "+count(n, "partition")+" without a quorum",
 			"Run nodes in at least three zones.", spread...)
 	}
@@ -134,15 +134,15 @@ func checkZones(a *assessment) outcome {
 func checkPorts(a *assessment) outcome {
 	unencrypted := false
 	for _, name := range []string{"client", "peer", "gossip", "admin"} {
-		port := func(r *Report) api.PortSecurity {
+		port := func(r *Report) console.PortSecurity {
 			for _, p := range r.Security.Ports {
 				if p.Name == name {
 					return p
 				}
 			}
-			return api.PortSecurity{}
+			return console.PortSecurity{}
 		}
-		flag := func(id, severity, what string, match func(api.PortSecurity) bool) bool {
+		flag := func(id, severity, what string, match func(console.PortSecurity) bool) bool {
 			nodes := a.reportsWhere(func(r *Report) bool { return port(r).Exposed && match(port(r)) })
 			if len(nodes) > 0 {
 				a.flag(nodes, problem{
@@ -153,10 +153,10 @@ func checkPorts(a *assessment) outcome {
 			}
 			return len(nodes) > 0
 		}
-		flag("port_unprotected", api.SeverityWarning, "without authentication",
-			func(p api.PortSecurity) bool { return !p.Protected })
-		unencrypted = flag("port_unencrypted", api.SeverityInfo, "without encryption",
-			func(p api.PortSecurity) bool { return p.Protected && !p.Encrypted }) || unencrypted
+		flag("port_unprotected", console.SeverityWarning, "without authentication",
+			func(p console.PortSecurity) bool { return !p.Protected })
+		unencrypted = flag("port_unencrypted", console.SeverityInfo, "without encryption",
+			func(p console.PortSecurity) bool { return p.Protected && !p.Encrypted }) || unencrypted
 	}
 	if unencrypted {
 		return passed("every port needs credentials or listens on loopback")
@@ -166,7 +166,7 @@ func checkPorts(a *assessment) outcome {
 
 // checkFiles covers the certificates, tokens and user lists that nodes reload.
 func checkFiles(a *assessment) outcome {
-	flag := func(p problem, describe func(api.ReloadedFile) string) {
+	flag := func(p problem, describe func(console.ReloadedFile) string) {
 		p.detail = func(n *Node) string {
 			var lines []string
 			for _, f := range n.Report.Security.Files {
@@ -181,27 +181,27 @@ func checkFiles(a *assessment) outcome {
 	now := a.Status.Now
 	const renew = "Renew the certificate. Nodes reload the file without a restart."
 	flag(problem{
-		id: "certificate_expired", severity: api.SeverityError, fix: renew,
+		id: "certificate_expired", severity: console.SeverityError, fix: renew,
 		one: "uses an expired certificate", many: "use expired certificates",
-	}, func(f api.ReloadedFile) string {
+	}, func(f console.ReloadedFile) string {
 		if f.Expires == nil || f.Expires.After(now) {
 			return ""
 		}
 		return "expired " + span(now.Sub(*f.Expires)) + " ago"
 	})
 	flag(problem{
-		id: "certificate_expiring", severity: api.SeverityWarning, fix: renew,
+		id: "certificate_expiring", severity: console.SeverityWarning, fix: renew,
 		one: "uses a certificate that expires soon", many: "use certificates that expire soon",
-	}, func(f api.ReloadedFile) string {
+	}, func(f console.ReloadedFile) string {
 		if f.Expires == nil || !f.Expires.After(now) || f.Expires.Sub(now) > expiryNotice {
 			return ""
 		}
 		return "expires in " + span(f.Expires.Sub(now))
 	})
 	flag(problem{
-		id: "file_broken", severity: api.SeverityWarning, one: "cannot reload a certificate, token or user file",
+		id: "file_broken", severity: console.SeverityWarning, one: "cannot reload a certificate, token or user file",
 		fix: "Repair the file. The node uses the previous contents for now, but could not restart.",
-	}, func(f api.ReloadedFile) string {
+	}, func(f console.ReloadedFile) string {
 		if f.Error == "" {
 			return ""
 		}

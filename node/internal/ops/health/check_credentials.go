@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/host/config"
 )
 
@@ -23,7 +23,7 @@ type CredentialWarning struct {
 // keyDigests fills in r.KeyedDigests for the key of one survey. Whoever has both can test guesses, so a node whose
 // peer port is open to strangers gives none.
 func (r *Report) keyDigests(key string) {
-	open := func(p api.PortSecurity) bool { return p.Name == "peer" && p.Exposed && !p.Protected }
+	open := func(p console.PortSecurity) bool { return p.Name == "peer" && p.Exposed && !p.Protected }
 	if key != "" && !slices.ContainsFunc(r.Security.Ports, open) {
 		r.KeyedDigests = map[string][]byte{}
 		for name, digest := range r.Digests {
@@ -50,8 +50,8 @@ func compareCredentials(a *assessment) (unknown int) {
 		if name == "KAI_AUTH_FILE" {
 			what, fix = "users, passwords or rules", "Nodes reload the file without a restart."
 		}
-		a.disagreement(groups, api.Finding{
-			ID: "credentials_differ", Severity: api.SeverityWarning,
+		a.disagreement(groups, console.Finding{
+			ID: "credentials_differ", Severity: console.SeverityWarning,
 			Summary: fmt.Sprintf("The %s of %s differ between nodes", what, name),
 			Fix:     "Give every node the same ones, or revoked access survives on some. " + fix,
 		})
@@ -73,7 +73,7 @@ func checkCredentials(a *assessment) outcome {
 			}
 			seen = append(seen, w)
 			a.flag(a.reportsWhere(func(r *Report) bool { return slices.Contains(r.CredentialWarnings, w) }), problem{
-				id: "credential_suspect", severity: api.SeverityWarning, fix: sentence(w.Fix),
+				id: "credential_suspect", severity: console.SeverityWarning, fix: sentence(w.Fix),
 				one: "has a probable mistake in " + w.Setting, many: "have a probable mistake in " + w.Setting,
 				detail: func(*Node) string { return w.Problem },
 			})

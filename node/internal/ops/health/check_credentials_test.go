@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // withUsers returns a cluster whose nodes have these users. A node with "" runs a release that gives no digests.
@@ -25,7 +25,7 @@ func withUsers(key string, users ...string) Facts {
 
 func TestCredentialsAreCompared(t *testing.T) {
 	h := Assess(withUsers("key", "a", "b", "a", ""))
-	i := slices.IndexFunc(h.Findings, func(f api.Finding) bool { return f.ID == "credentials_differ" })
+	i := slices.IndexFunc(h.Findings, func(f console.Finding) bool { return f.ID == "credentials_differ" })
 	if i < 0 || fmt.Sprint(h.Findings[i].Nodes, h.Findings[i].Details) != "[n1] [2 nodes: variant 1 n1: variant 2]" {
 		t.Errorf("findings: %+v", h.Findings)
 	}
@@ -45,7 +45,7 @@ func TestCredentialsAreCompared(t *testing.T) {
 func TestDigestsLeaveANodeOnlyKeyedAndOnProtectedLinks(t *testing.T) {
 	sent := func(key string, protected bool) string {
 		r := Report{Digests: map[string][]byte{"KAI_ADMIN_TOKEN": []byte("digest")}}
-		r.Security.Ports = []api.PortSecurity{{Name: "peer", Exposed: true, Protected: protected}}
+		r.Security.Ports = []console.PortSecurity{{Name: "peer", Exposed: true, Protected: protected}}
 		r.keyDigests(key)
 		text, _ := json.Marshal(r)
 		return string(text)
@@ -64,7 +64,8 @@ func TestCredentialWarningsBecomeFindings(t *testing.T) {
 		n.Report.CredentialWarnings = []CredentialWarning{{"KAI_AUTH_FILE", "line 2 is odd", "correct it"}}
 	}
 	h := Assess(*f)
-	if got := h.Findings[0]; h.Verdict != api.Healthy || got.ID != "credential_suspect" || got.Fix != "Correct it." ||
+	if got := h.Findings[0]; h.Verdict != console.Healthy || got.ID != "credential_suspect" ||
+		got.Fix != "Correct it." ||
 		fmt.Sprint(got.Nodes, got.Details) != "[n1 n2] [2 nodes: line 2 is odd]" {
 		t.Errorf("%s: %+v", h.Verdict, h.Findings)
 	}

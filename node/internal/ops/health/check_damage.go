@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/contract/damage"
 )
 
@@ -45,14 +45,14 @@ func (a *assessment) flagDamage() {
 	stuck := a.reportsWhere(func(r *Report) bool { return r.Damage != nil && r.Damage.NoReplica })
 	if len(stuck) > 0 {
 		a.flag(stuck, problem{
-			id: "records_lost", severity: api.SeverityCritical, cause: true, detail: detail,
+			id: "records_lost", severity: console.SeverityCritical, cause: true, detail: detail,
 			one:  "has lost records that no other replica can supply",
 			many: "have lost records that no other replica can supply",
 			fix:  restoreAdvice(stuck[0].Report.Damage, a.Status.Cluster.Name),
 		})
 	}
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Damage != nil && !r.Damage.NoReplica }), problem{
-		id: "partitions_damaged", severity: api.SeverityError, cause: true, detail: detail,
+		id: "partitions_damaged", severity: console.SeverityError, cause: true, detail: detail,
 		one: "has damaged partitions", many: "have damaged partitions",
 		fix: "They are repaired from their other replicas as soon as all of those are reachable. If one is gone for " +
 			"good, run `kai recover`. Check the damaged node's disk, and replace the node if this recurs.",

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // Purging is a node's backlog of tombstones and expired values.
@@ -66,7 +66,7 @@ func checkPurging(a *assessment) outcome {
 	c := purgeCauses[first]
 	what := "behind with purging deleted and expired records because " + c.because
 	a.flag(behind, problem{
-		id: "purge_behind", severity: api.SeverityWarning, one: "is " + what, many: "are " + what, fix: c.fix,
+		id: "purge_behind", severity: console.SeverityWarning, one: "is " + what, many: "are " + what, fix: c.fix,
 		detail: func(n *Node) string {
 			p := n.Report.Purging
 			return fmt.Sprintf("%s, for up to %s: %s%s", count(p.Overdue, "partition"), span(p.Lag),

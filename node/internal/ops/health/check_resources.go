@@ -7,7 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 const (
@@ -56,33 +56,33 @@ func checkDisks(a *assessment) outcome {
 		return text + diskForecast(n.Report)
 	}
 	full := func(n *Node) bool {
-		return n.Report != nil && n.Report.DiskFull || n.Report == nil && n.State == api.NodeFull
+		return n.Report != nil && n.Report.DiskFull || n.Report == nil && n.State == console.NodeFull
 	}
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.DiskFailure != "" }), problem{
-		id: "disk_failed", severity: api.SeverityError, one: "has a failed disk", many: "have failed disks",
+		id: "disk_failed", severity: console.SeverityError, one: "has a failed disk", many: "have failed disks",
 		cause: true, detail: func(n *Node) string { return n.Report.DiskFailure },
 		fix: "Repair the disk and restart the node. If it does not start, " + keepTheOnlyCopy,
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.DiskHangs }), problem{
-		id: "disk_hangs", severity: api.SeverityError, cause: true,
+		id: "disk_hangs", severity: console.SeverityError, cause: true,
 		one: "has a disk that does not respond", many: "have disks that do not respond",
 		fix: "Check the volume and the kernel log. If the disk does not recover, " + keepTheOnlyCopy,
 	})
 	a.flag(a.nodesWhere(full), problem{
-		id: "disk_full", severity: api.SeverityError, one: "has a full disk", many: "have full disks",
+		id: "disk_full", severity: console.SeverityError, one: "has a full disk", many: "have full disks",
 		cause: true, detail: free,
 		fix: "Enlarge the disks, remove other programs' files, or add nodes: one for each full node, in its zone, " +
 			"and in any case until as many nodes have room as a key has replicas (N of KAI_QUORUM). " +
 			"If a node is still full when the moves have ended, run `kai drain --node NODE`, and stop it.",
 	})
 	a.flag(a.reportsWhere(runsOut), problem{
-		id: "disk_low", severity: api.SeverityWarning, detail: free,
+		id: "disk_low", severity: console.SeverityWarning, detail: free,
 		one: "is running out of disk space", many: "are running out of disk space",
 		fix: "Enlarge the disks, or add nodes until there are more than a key has replicas (N of KAI_QUORUM). " +
 			"A full node refuses writes.",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Collecting > longCollection }), problem{
-		id: "collection_behind", severity: api.SeverityWarning,
+		id: "collection_behind", severity: console.SeverityWarning,
 		one:  "is behind with reclaiming the space of overwritten and deleted values",
 		many: "are behind with reclaiming the space of overwritten and deleted values",
 		fix:  "Raise the volumes' throughput, or add nodes. After a large deletion, wait for it to finish.",
@@ -114,7 +114,7 @@ func checkClocks(a *assessment) outcome {
 	slices.Sort(skews)
 	median := skews[len(skews)/2]
 	p := problem{
-		id: "clock_skew", severity: api.SeverityWarning,
+		id: "clock_skew", severity: console.SeverityWarning,
 		one: "has a clock that differs from the others", many: "have clocks that differ from the others",
 		fix: "Synchronize the clocks with NTP. Expiry and snapshots depend on them, and at 10s a node stops being a " +
 			"dependable replica.",
@@ -127,7 +127,7 @@ func checkClocks(a *assessment) outcome {
 		},
 	}
 	if atLeast >= maxSkew {
-		p.severity = api.SeverityError
+		p.severity = console.SeverityError
 	}
 	a.flag(a.nodesWhere(func(n *Node) bool {
 		return n.Report != nil && (n.Skew-median).Abs()-n.Uncertainty >= warnSkew/2
@@ -140,17 +140,17 @@ func checkLimits(a *assessment) outcome {
 	const moreFiles = "Raise the limit (`ulimit -Hn`, LimitNOFILE=), use fewer client connections, or add nodes. " +
 		"A larger KAI_MEMORY_LIMIT makes for fewer table files."
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.ShortOfFiles }), problem{
-		id: "files_exhausted", severity: api.SeverityError, cause: true, detail: files, fix: moreFiles,
+		id: "files_exhausted", severity: console.SeverityError, cause: true, detail: files, fix: moreFiles,
 		one: "has run out of file descriptors", many: "have run out of file descriptors",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool {
 		return !r.ShortOfFiles && float64(r.OpenFiles) > manyFiles*float64(r.FileLimit)
 	}), problem{
-		id: "files_low", severity: api.SeverityWarning, detail: files, fix: moreFiles,
+		id: "files_low", severity: console.SeverityWarning, detail: files, fix: moreFiles,
 		one: "is close to its limit of open files", many: "are close to their limit of open files",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.MaxConnections < r.WantedConnections }), problem{
-		id: "open_files", severity: api.SeverityWarning,
+		id: "open_files", severity: console.SeverityWarning,
 		one: "has too low a limit of open files", many: "have too low a limit of open files",
 		fix: "Raise the limit (`ulimit -Hn`, LimitNOFILE=), or lower KAI_MAX_CONNECTIONS.",
 		detail: func(n *Node) string {
@@ -158,7 +158,7 @@ func checkLimits(a *assessment) outcome {
 		},
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return 10*r.Connections > 9*r.MaxConnections }), problem{
-		id: "connections", severity: api.SeverityWarning,
+		id: "connections", severity: console.SeverityWarning,
 		one: "is close to its connection limit", many: "are close to their connection limit",
 		fix: "Raise KAI_MAX_CONNECTIONS, or use smaller connection pools.",
 		detail: func(n *Node) string {
@@ -166,7 +166,7 @@ func checkLimits(a *assessment) outcome {
 		},
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.MemoryBytes > r.MemoryLimitBytes }), problem{
-		id: "memory", severity: api.SeverityWarning,
+		id: "memory", severity: console.SeverityWarning,
 		one: "exceeds its memory limit", many: "exceed their memory limit",
 		fix: "Raise KAI_MEMORY_LIMIT, and unset KAI_CACHE_BYTES and GOMEMLIMIT, which override it.",
 		detail: func(n *Node) string {
@@ -174,7 +174,7 @@ func checkLimits(a *assessment) outcome {
 		},
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.MemoryLimitBytes < r.MinMemoryBytes }), problem{
-		id: "memory_too_small", severity: api.SeverityWarning,
+		id: "memory_too_small", severity: console.SeverityWarning,
 		one: "has less memory than a node needs", many: "have less memory than a node needs",
 		fix: "Raise the cgroup's limit or KAI_MEMORY_LIMIT. Under load, such a node thrashes or is killed.",
 		detail: func(n *Node) string {
@@ -182,7 +182,7 @@ func checkLimits(a *assessment) outcome {
 		},
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Thrashed }), problem{
-		id: "memory_thrashing", severity: api.SeverityWarning,
+		id: "memory_thrashing", severity: console.SeverityWarning,
 		one: "has thrashed in the last 5 minutes", many: "have thrashed in the last 5 minutes",
 		fix: "Raise the cgroup's memory limit, and unset KAI_CACHE_BYTES and GOMEMLIMIT. If other processes share " +
 			"the cgroup, set KAI_MEMORY_LIMIT to what they leave.",

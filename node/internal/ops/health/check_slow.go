@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 )
 
@@ -15,7 +15,7 @@ const maxJudgesNamed = 3
 // flagSlow reports the nodes that count as slow, and the peers that see them so.
 func (a *assessment) flagSlow() {
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Slow }), problem{
-		id: "node_slow", severity: api.SeverityWarning, detail: a.slowDetail,
+		id: "node_slow", severity: console.SeverityWarning, detail: a.slowDetail,
 		one: "is slow and has handed over its coordinator role", many: "are slow and have handed over their roles",
 		fix: "Check the CPU, disk and network of these nodes; `kai trace slow` on another node shows where the time " +
 			"goes. They return by themselves once they keep up. If they do not, add a node for each, run " +

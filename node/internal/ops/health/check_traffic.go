@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 const (
@@ -23,7 +23,7 @@ func shedsLoad(r *Report) bool { return r.Recent.SheddingSeconds > 0 }
 
 func checkLoad(a *assessment) outcome {
 	a.flag(a.reportsWhere(shedsLoad), problem{
-		id: "overloaded", severity: api.SeverityWarning,
+		id: "overloaded", severity: console.SeverityWarning,
 		one: "was overloaded and shed load " + recently, many: "were overloaded and shed load " + recently,
 		fix: fixOverload + " If other nodes have CPU to spare, spread the clients' connections over all nodes. " +
 			"Shedding ends by itself when the load falls.",
@@ -39,8 +39,8 @@ func checkRequests(a *assessment) outcome {
 		sum.Requests, sum.Errors = sum.Requests+r.Requests, sum.Errors+r.Errors
 		sum.LatestRequests, sum.LatestErrors = sum.LatestRequests+r.LatestRequests, sum.LatestErrors+r.LatestErrors
 	}
-	f := api.Finding{
-		ID: "requests_failed", Severity: api.SeverityWarning,
+	f := console.Finding{
+		ID: "requests_failed", Severity: console.SeverityWarning,
 		Summary: fmt.Sprintf("%d of %s failed %s", sum.Errors, count(sum.Requests, "request"), recently),
 		Nodes:   ids(a.reportsWhere(func(r *Report) bool { return r.Recent.Errors > 0 })),
 		Fix:     "Run `kai trace failed` on these nodes to see which replicas did not answer.",
@@ -50,7 +50,7 @@ func checkRequests(a *assessment) outcome {
 	}
 	switch {
 	case sum.LatestErrors >= minFailing && sum.LatestErrors*failingShare >= sum.LatestRequests:
-		f.ID, f.Severity = "requests_failing", api.SeverityError
+		f.ID, f.Severity = "requests_failing", console.SeverityError
 		f.Summary = fmt.Sprintf("%d of the latest %d requests failed", sum.LatestErrors, sum.LatestRequests)
 	case sum.Requests == 0:
 		return skipped("there were none " + recently)
@@ -62,7 +62,7 @@ func checkRequests(a *assessment) outcome {
 }
 
 func checkRefusals(a *assessment) outcome {
-	totals, nodes := map[string]api.RefusalCount{}, map[string][]string{}
+	totals, nodes := map[string]console.RefusalCount{}, map[string][]string{}
 	for _, n := range a.reporting {
 		for _, r := range n.Report.Recent.Refusals {
 			r.Count += totals[r.Cause].Count
@@ -70,11 +70,11 @@ func checkRefusals(a *assessment) outcome {
 		}
 	}
 	for _, cause := range slices.Sorted(maps.Keys(totals)) {
-		r, severity := totals[cause], api.SeverityWarning
+		r, severity := totals[cause], console.SeverityWarning
 		if cause == "shutting_down" { // part of every restart
-			severity = api.SeverityInfo
+			severity = console.SeverityInfo
 		}
-		a.add(finding{Finding: api.Finding{
+		a.add(finding{Finding: console.Finding{
 			ID: "refusals", Severity: severity, Nodes: nodes[cause], Fix: sentence(r.Fix),
 			Details: a.refusedUsers(cause),
 			Summary: fmt.Sprintf("%s %s refused %s: %s",
@@ -94,7 +94,7 @@ func checkTracing(a *assessment) outcome {
 	}
 	if losing := a.reportsWhere(func(r *Report) bool { return r.Tracing.Problem != "" }); len(losing) > 0 {
 		a.flag(losing, problem{
-			id: "spans_dropped", severity: api.SeverityWarning, one: "is losing trace data",
+			id: "spans_dropped", severity: console.SeverityWarning, one: "is losing trace data",
 			many:   "are losing trace data",
 			fix:    sentence(losing[0].Report.Tracing.Fix),
 			detail: func(n *Node) string { return n.Report.Tracing.Problem },

@@ -3,7 +3,7 @@ package health
 import (
 	"fmt"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // Unloaded describes partitions that could not be loaded from the cluster's initial snapshot.
@@ -31,7 +31,7 @@ func (a *assessment) loadProgress() string {
 // flagUnloaded adds a finding if any node reports such partitions, and one for the loads that go well.
 func (a *assessment) flagUnloaded() {
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Load != nil && r.Load.Problem == "" }), problem{
-		id: "snapshot_loading", severity: api.SeverityInfo,
+		id: "snapshot_loading", severity: console.SeverityInfo,
 		one: "serves while it loads a snapshot", many: "serve while they load a snapshot",
 		fix: "Nothing needs to be done. Other keys are read from the bucket meanwhile, which is slower.",
 		detail: func(n *Node) string {
@@ -50,13 +50,13 @@ func (a *assessment) flagUnloaded() {
 		}
 	}
 	if worst.Unavailable > 0 {
-		a.note("partitions_not_loaded", api.SeverityCritical,
+		a.note("partitions_not_loaded", console.SeverityCritical,
 			count(worst.Unavailable, "partition")+" could not be loaded from the initial snapshot",
 			worst.Fix, worst.Problem)
 		return
 	}
 	a.flag(nodes, problem{
-		id: "partitions_not_loaded", severity: api.SeverityError, fix: worst.Fix,
+		id: "partitions_not_loaded", severity: console.SeverityError, fix: worst.Fix,
 		one: "has not loaded all of its partitions", many: "have not loaded all of their partitions",
 		detail: func(n *Node) string { return n.Report.Unloaded.Problem },
 	})

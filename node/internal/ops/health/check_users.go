@@ -10,7 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // maxUserBytes bounds the users in a report, which must fit into the answer to a query.
@@ -18,13 +18,13 @@ const maxUserBytes = 96 << 10
 
 // boundUsers keeps as many users as fit into a report: first those near a limit, then the busiest.
 func (r *Report) boundUsers() {
-	rank := func(u api.UserUsage) int64 {
+	rank := func(u console.UserUsage) int64 {
 		if nearConnectionLimit(u) || nearStorageLimit(u) {
 			return math.MaxInt64
 		}
 		return u.Connections
 	}
-	slices.SortStableFunc(r.Users, func(x, y api.UserUsage) int {
+	slices.SortStableFunc(r.Users, func(x, y console.UserUsage) int {
 		return cmp.Or(cmp.Compare(rank(y), rank(x)), cmp.Compare(y.Requests, x.Requests))
 	})
 	size := 0
@@ -39,20 +39,20 @@ func (r *Report) boundUsers() {
 
 func near(used, limit int64) bool { return limit > 0 && used >= limit-limit/10 }
 
-func nearConnectionLimit(u api.UserUsage) bool { return near(u.Connections, u.Limits.Connections) }
+func nearConnectionLimit(u console.UserUsage) bool { return near(u.Connections, u.Limits.Connections) }
 
-func nearStorageLimit(u api.UserUsage) bool {
+func nearStorageLimit(u console.UserUsage) bool {
 	return u.StoredBytes != nil && near(*u.StoredBytes, u.Limits.StoredBytes)
 }
 
 // users adds up the nodes' accounts, and sorts them by name.
-func (a *assessment) users() (all []api.UserUsage) {
-	byName := map[string]*api.UserUsage{}
+func (a *assessment) users() (all []console.UserUsage) {
+	byName := map[string]*console.UserUsage{}
 	for _, n := range a.reporting {
 		for _, u := range n.Report.Users {
 			sum := byName[u.Name]
 			if sum == nil {
-				sum = &api.UserUsage{Name: u.Name}
+				sum = &console.UserUsage{Name: u.Name}
 				byName[u.Name] = sum
 			}
 			sum.Connections += u.Connections
@@ -71,8 +71,8 @@ func (a *assessment) users() (all []api.UserUsage) {
 	return all
 }
 
-func addRefusals(all []api.UserRefusals, r api.UserRefusals) []api.UserRefusals {
-	i := slices.IndexFunc(all, func(other api.UserRefusals) bool { return other.Cause == r.Cause })
+func addRefusals(all []console.UserRefusals, r console.UserRefusals) []console.UserRefusals {
+	i := slices.IndexFunc(all, func(other console.UserRefusals) bool { return other.Cause == r.Cause })
 	if i < 0 {
 		return append(all, r)
 	}
@@ -87,7 +87,7 @@ func addRefusals(all []api.UserRefusals, r api.UserRefusals) []api.UserRefusals 
 func (a *assessment) refusedUsers(cause string) (details []string) {
 	for _, n := range a.reporting {
 		for _, u := range n.Report.Users {
-			if slices.ContainsFunc(u.Refusals, func(r api.UserRefusals) bool {
+			if slices.ContainsFunc(u.Refusals, func(r console.UserRefusals) bool {
 				return r.Cause == cause && n.Report.Now.Sub(r.Latest) <= recentWindow
 			}) {
 				details = append(details, "user "+u.Name)
@@ -103,7 +103,7 @@ func (r *Report) busiestUser() string {
 	if len(r.Users) == 0 {
 		return ""
 	}
-	u := slices.MaxFunc(r.Users, func(x, y api.UserUsage) int { return cmp.Compare(x.Connections, y.Connections) })
+	u := slices.MaxFunc(r.Users, func(x, y console.UserUsage) int { return cmp.Compare(x.Connections, y.Connections) })
 	return fmt.Sprintf("; user %s has %d", u.Name, u.Connections)
 }
 
@@ -130,11 +130,11 @@ func checkUsers(a *assessment) outcome {
 		}
 	}
 	if len(full) > 0 {
-		a.note("user_storage", api.SeverityWarning, "A user's storage limit is reached or close",
+		a.note("user_storage", console.SeverityWarning, "A user's storage limit is reached or close",
 			"Growth is refused at the limit. Delete keys (see `kai usage`), or raise it in KAI_AUTH_FILE.", full...)
 	}
 	if len(crowded) > 0 {
-		a.note("user_connections", api.SeverityWarning, "A user's connection limit is reached or close",
+		a.note("user_connections", console.SeverityWarning, "A user's connection limit is reached or close",
 			"Use smaller connection pools, or raise the limit in KAI_AUTH_FILE.", crowded...)
 	}
 	if omitted > 0 {

@@ -1,7 +1,7 @@
 package health
 
 import (
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
 )
@@ -16,9 +16,9 @@ func (m *Monitor) recordConditions(f *Facts) {
 	for _, n := range f.Nodes {
 		info := ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(n.ID)}, Name: n.Name, PeerAddr: n.PeerAddr}
 		change := func(aspect string, troubled bool, kind, what string) {
-			severity, state := api.SeverityInfo, "off"
+			severity, state := console.SeverityInfo, "off"
 			if troubled {
-				severity, state = api.SeverityWarning, "on"
+				severity, state = console.SeverityWarning, "on"
 			}
 			if e := nodeEvent(info, kind, severity, aspect, state, what); troubled != (states[e.Subject] == "on") {
 				m.record(e)
@@ -26,15 +26,15 @@ func (m *Monitor) recordConditions(f *Facts) {
 		}
 		switch {
 		case n.Slow:
-			change("slow", true, api.EventNodeSlow, "is slow")
+			change("slow", true, console.EventNodeSlow, "is slow")
 		case n.Alive:
-			change("slow", false, api.EventNodeCaughtUp, "no longer counts as slow")
+			change("slow", false, console.EventNodeCaughtUp, "no longer counts as slow")
 		}
 		switch {
 		case n.Report != nil && n.Report.Ready:
-			change("unready", false, api.EventNodeReady, "is ready again")
+			change("unready", false, console.EventNodeReady, "is ready again")
 		case n.is(lifecycle.Serving) || n.is(lifecycle.Draining): // the other states are unready by design
-			change("unready", true, api.EventNodeUnready, "is not ready: "+reasons(&n))
+			change("unready", true, console.EventNodeUnready, "is not ready: "+reasons(&n))
 		}
 	}
 }

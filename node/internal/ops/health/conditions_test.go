@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
 )
@@ -44,7 +44,9 @@ func TestSlowAndUnreadyNodesLeaveOneEventForEachChange(t *testing.T) {
 			"node_unready:n4:warning"
 		for _, m := range f.nodes {
 			events := slices.DeleteFunc(m.Events(100).Events,
-				func(e api.Event) bool { return e.Kind == api.EventNodeJoined || e.Kind == api.EventVerdict })
+				func(e console.Event) bool {
+					return e.Kind == console.EventNodeJoined || e.Kind == console.EventVerdict
+				})
 			if got := kinds(events); got != want || !strings.HasSuffix(events[0].Text, "not ready: it has a reason") {
 				t.Errorf("%s has %s: %+v", m.o.Self, got, events)
 			}

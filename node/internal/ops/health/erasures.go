@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/contract/api"
 )
 
 const (
@@ -18,11 +18,13 @@ const (
 	reportErasuresFor = time.Minute
 )
 
-func (e event) isErasure() bool { return e.Kind == api.EventFlush || e.Kind == api.EventDeletePrefix }
+func (e event) isErasure() bool {
+	return e.Kind == console.EventFlush || e.Kind == console.EventDeletePrefix
+}
 
 // RecordErasure adds the event of a flush or a deletion by prefix that this node has received. It does not block.
-func (m *Monitor) RecordErasure(e api.Event) {
-	e.At, e.Severity, e.Node = time.Now().UTC(), api.SeverityWarning, string(m.o.Self)
+func (m *Monitor) RecordErasure(e console.Event) {
+	e.At, e.Severity, e.Node = time.Now().UTC(), console.SeverityWarning, string(m.o.Self)
 	e.Text = oneline.Of(e.Text, maxErasureText)
 	m.events.merge(event{Event: e, Subject: rand.Text(), Witness: e.Node})
 }

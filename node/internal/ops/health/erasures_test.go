@@ -8,21 +8,22 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )
 
-func flushEvent(restoreTime string) api.Event {
-	return api.Event{
-		Kind: api.EventFlush, RestoreTime: restoreTime, User: strings.Repeat("u", 64), Remote: strings.Repeat("f", 45),
-		Text: strings.Repeat("x", maxErasureText),
+func flushEvent(restoreTime string) console.Event {
+	return console.Event{
+		Kind: console.EventFlush, RestoreTime: restoreTime, User: strings.Repeat("u", 64),
+		Remote: strings.Repeat("f", 45),
+		Text:   strings.Repeat("x", maxErasureText),
 	}
 }
 
 func restoreTimes(m *member) (newestFirst []string) {
-	for _, e := range m.Events(api.MaxEvents).Events {
-		if e.Kind == api.EventFlush {
+	for _, e := range m.Events(console.MaxEvents).Events {
+		if e.Kind == console.EventFlush {
 			newestFirst = append(newestFirst, e.RestoreTime)
 		}
 	}
@@ -51,7 +52,7 @@ func TestFlushesInALoopKeepTheirFirstAndTheOtherEvents(t *testing.T) {
 		f := newFleet(t, 5, true)
 		f.nodes[3].RecordErasure(flushEvent("earlier"))
 		time.Sleep(2 * time.Minute)
-		others := len(f.nodes[1].Events(api.MaxEvents).Events) - 1
+		others := len(f.nodes[1].Events(console.MaxEvents).Events) - 1
 		for i := range 2 * maxEvents {
 			f.nodes[4].RecordErasure(flushEvent(fmt.Sprint(i)))
 			time.Sleep(100 * time.Millisecond)
@@ -63,13 +64,13 @@ func TestFlushesInALoopKeepTheirFirstAndTheOtherEvents(t *testing.T) {
 				t.Errorf("%s has %q", m.o.Self, got)
 			}
 		}
-		if got := len(f.nodes[1].Events(api.MaxEvents).Events) - maxErasures; got != others {
+		if got := len(f.nodes[1].Events(console.MaxEvents).Events) - maxErasures; got != others {
 			t.Errorf("%d of %d other events are left", got, others)
 		}
 
 		m, id := f.nodes[4], strings.Repeat("n", 32)
 		for i := range maxEvents - maxErasures {
-			e := nodeEvent(ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(id)}}, api.EventDrainCancelled, "warning",
+			e := nodeEvent(ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(id)}}, console.EventDrainCancelled, "warning",
 				"life", fmt.Sprint(i), "")
 			e.Witness, e.Text, e.At = id, strings.Repeat("x", maxEventText), time.Now()
 			m.events.merge(e)

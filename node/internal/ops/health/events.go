@@ -6,22 +6,22 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )
 
 const (
 	// maxEvents of maxEventText each fit one answer.
-	maxEvents, maxEventText = api.MaxEvents, 200
+	maxEvents, maxEventText = console.MaxEvents, 200
 	// sameChange is how far apart two nodes may notice one change.
 	sameChange = 20 * time.Second
 )
 
 // event says that a subject, such as a node or the verdict, entered a state. It is part of the events query's answer.
 type event struct {
-	api.Event
+	console.Event
 	Subject string `json:"subject"`
 	State   string `json:"state"`
 	// Witness is the node that noticed it.
@@ -69,9 +69,9 @@ func (m *Monitor) record(e event) {
 }
 
 // Events implements console.Overview.
-func (m *Monitor) Events(limit int) api.Events {
+func (m *Monitor) Events(limit int) console.Events {
 	m.pulled.get(2*time.Second, m.pullEvents)
-	out := api.Events{NodeID: string(m.o.Self), Events: []api.Event{}}
+	out := console.Events{NodeID: string(m.o.Self), Events: []console.Event{}}
 	for _, e := range slices.Backward(m.events.all()) {
 		if len(out.Events) < limit {
 			out.Events = append(out.Events, e.Event)

@@ -5,22 +5,22 @@ package health
 import (
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
 )
 
 // Report is a node's answer to the health query. Releases exchange it, so fields may be added but never changed.
 type Report struct {
-	api.NodeReport
+	console.NodeReport
 	// Now is when the node began the report, and Took how long it worked on it. They give the skew of its clock.
 	Now  time.Time     `json:"now"`
 	Took time.Duration `json:"took_ns"`
 	// Loading: the node belongs to a cluster, but its data path is not open yet.
-	Loading     bool          `json:"loading,omitempty"`
-	Voting      bool          `json:"voting,omitempty"`
-	Seal        api.SealState `json:"seal,omitempty"`
-	Hibernating bool          `json:"hibernating,omitempty"`
+	Loading     bool              `json:"loading,omitempty"`
+	Voting      bool              `json:"voting,omitempty"`
+	Seal        console.SealState `json:"seal,omitempty"`
+	Hibernating bool              `json:"hibernating,omitempty"`
 	// Refused means that the node is Loading only because its bucket keeps it from joining.
 	Refused bool `json:"refused,omitempty"`
 	// NoQuorum counts the partitions for which the node reaches no quorum.
@@ -28,7 +28,7 @@ type Report struct {
 	// LossAdvice says how the cluster comes back, if the node considers it lost.
 	LossAdvice string `json:"loss_advice,omitempty"`
 	// Load is nil unless the node serves while it loads the initial snapshot.
-	Load *api.Loading `json:"load,omitempty"`
+	Load *console.Loading `json:"load,omitempty"`
 	// Unloaded is nil unless partitions of the initial snapshot could not be loaded.
 	Unloaded *Unloaded `json:"unloaded,omitempty"`
 	// DownLinks lists the first few peers to which the node has no link although gossip reports them alive.
@@ -66,14 +66,14 @@ type Report struct {
 	CredentialWarnings []CredentialWarning `json:"credential_warnings,omitempty"`
 
 	// Users lacks OmittedUsers of those in KAI_AUTH_FILE: see boundUsers.
-	Users        []api.UserUsage `json:"users,omitempty"`
-	OmittedUsers int             `json:"omitted_users,omitempty"`
+	Users        []console.UserUsage `json:"users,omitempty"`
+	OmittedUsers int                 `json:"omitted_users,omitempty"`
 
 	// Settings holds what should be the same on all nodes: see SharedSettings.
-	Settings    map[string]string `json:"settings,omitempty"`
-	Security    api.Security      `json:"security"`
-	Tracing     api.TraceExport   `json:"tracing"`
-	BackupError string            `json:"backup_error,omitempty"`
+	Settings    map[string]string   `json:"settings,omitempty"`
+	Security    console.Security    `json:"security"`
+	Tracing     console.TraceExport `json:"tracing"`
+	BackupError string              `json:"backup_error,omitempty"`
 	// BackupKeyID is the public ID of the key that the node encrypts with. Every snapshot carries it.
 	BackupKeyID string `json:"backup_key_id,omitempty"`
 	// Bucket is nil without KAI_BACKUP_URL.
@@ -104,9 +104,9 @@ type BucketAccess struct {
 
 // Recent counts what happened on a node within recentWindow.
 type Recent struct {
-	Requests uint64             `json:"requests,omitempty"`
-	Errors   uint64             `json:"errors,omitempty"`
-	Refusals []api.RefusalCount `json:"refusals,omitempty"`
+	Requests uint64                 `json:"requests,omitempty"`
+	Errors   uint64                 `json:"errors,omitempty"`
+	Refusals []console.RefusalCount `json:"refusals,omitempty"`
 	// LatestRequests and LatestErrors cover the current sampling step and the one before it.
 	LatestRequests uint64 `json:"latest_requests,omitempty"`
 	LatestErrors   uint64 `json:"latest_errors,omitempty"`
@@ -116,7 +116,7 @@ type Recent struct {
 
 // Node is what is known about one node.
 type Node struct {
-	api.Node
+	console.Node
 	// Report is nil if Silent gives a reason.
 	Report *Report
 	Silent string
@@ -135,7 +135,7 @@ type Policy struct {
 type Facts struct {
 	Policy
 	// Status is the answering node's, with Ready and Reasons.
-	Status api.Status
+	Status console.Status
 	// Nodes are sorted by ID.
 	Nodes  []Node
 	Quorum ring.Quorum
@@ -144,7 +144,7 @@ type Facts struct {
 }
 
 // label names the node in a text.
-func (n *Node) label() string { return api.Label(n.ID, n.Name) }
+func (n *Node) label() string { return console.Label(n.ID, n.Name) }
 
 // is reports whether the node has reported that it is in the state.
 func (n *Node) is(state lifecycle.State) bool {
@@ -155,23 +155,23 @@ func (n *Node) is(state lifecycle.State) bool {
 func (n *Node) serves() (reads, writes bool) {
 	r := n.Report
 	if r == nil {
-		linked := n.Silent == api.SilentUnsupported || n.Silent == api.SilentTimeout
+		linked := n.Silent == console.SilentUnsupported || n.Silent == console.SilentTimeout
 		return linked, linked
 	}
-	frozen := n.is(lifecycle.Hibernating) || n.is(lifecycle.Sealed) && r.Seal != api.SealQuiet
+	frozen := n.is(lifecycle.Hibernating) || n.is(lifecycle.Sealed) && r.Seal != console.SealQuiet
 	return r.Voting, r.Voting && !frozen && !r.DiskFull && !r.DiskHangs
 }
 
 // absence returns why a node without a link is silent.
-func absence(n api.Node) string {
+func absence(n console.Node) string {
 	if n.Alive {
-		return api.SilentUnreachable
+		return console.SilentUnreachable
 	}
-	return api.SilentDown
+	return console.SilentDown
 }
 
 // linked returns the nodes that the answering node can reach, including itself.
-func linked(self string, links []api.Link) map[string]bool {
+func linked(self string, links []console.Link) map[string]bool {
 	up := map[string]bool{self: true}
 	for _, l := range links {
 		up[l.Node] = l.Up

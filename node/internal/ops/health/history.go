@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )
@@ -47,10 +47,10 @@ func newSeries() *series {
 }
 
 // History implements console.Overview.
-func (m *Monitor) History(node string, since int64) (api.History, error) {
+func (m *Monitor) History(node string, since int64) (console.History, error) {
 	s, err := m.seriesOf(node)
 	if err != nil {
-		return api.History{}, err
+		return console.History{}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,8 +121,8 @@ func (m *Monitor) refresh(s *series, only string, end int64) {
 	s.end, s.fetched = end, time.Now()
 }
 
-func (s *series) render(since int64) api.History {
-	h := api.History{StepSeconds: int(stepSeconds), Times: []int64{}, Reporting: []int{}, Silent: s.silent}
+func (s *series) render(since int64) console.History {
+	h := console.History{StepSeconds: int(stepSeconds), Times: []int64{}, Reporting: []int{}, Silent: s.silent}
 	columns := []*[]*float64{&h.Reads, &h.Writes, &h.Errors, &h.Refusals, &h.P50, &h.P99, &h.P999}
 	for _, c := range columns {
 		*c = []*float64{}

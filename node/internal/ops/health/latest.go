@@ -3,14 +3,14 @@ package health
 import (
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 // Observation is the result of one of an observer's surveys.
 type Observation struct {
-	api.Health
+	console.Health
 	// Nodes are those that the observer knew at the time.
-	Nodes []api.Node
+	Nodes []console.Node
 
 	made time.Time
 }

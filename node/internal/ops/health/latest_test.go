@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func latestVerdicts(f *fleet) string {
@@ -45,7 +45,7 @@ func TestOnlyObserversHaveALatestVerdictAndItExpires(t *testing.T) {
 		f.nodes[0].stop()
 		expect(30*time.Second, "none degraded degraded degraded none")
 		if got, want := f.nodes[1].Latest().Findings, f.nodes[1].Health().Findings; !slices.EqualFunc(got, want,
-			func(a, b api.Finding) bool { return a.ID == b.ID && a.Severity == b.Severity }) {
+			func(a, b console.Finding) bool { return a.ID == b.ID && a.Severity == b.Severity }) {
 			t.Errorf("the observer finds %+v, and doctor %+v", got, want)
 		}
 
@@ -66,7 +66,7 @@ func TestObserversNoticeABucketThatFailsBackups(t *testing.T) {
 		}
 		go f.nodes[0].observe(t.Context())
 		time.Sleep(10 * time.Second)
-		if o := f.nodes[0].Latest(); o == nil || o.Verdict != api.Degraded || o.Findings[0].ID != "bucket_access" {
+		if o := f.nodes[0].Latest(); o == nil || o.Verdict != console.Degraded || o.Findings[0].ID != "bucket_access" {
 			t.Errorf("got %+v", o)
 		}
 	})

@@ -3,13 +3,13 @@ package health
 import (
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/lifecycle"
 )
 
 // A node of release 0.2.0 reports no state. It must be shown and judged like a current node with the same facts.
 func TestStateIsJudgedWithAndWithoutItsField(t *testing.T) {
-	const open = api.SealOpen
+	const open = console.SealOpen
 	for _, c := range []struct {
 		facts    lifecycle.Facts
 		findings string
@@ -20,20 +20,20 @@ func TestStateIsJudgedWithAndWithoutItsField(t *testing.T) {
 		{lifecycle.Facts{Open: true, Joined: true, Seal: open, Draining: true}, "draining:info"},
 		{lifecycle.Facts{Open: true, Joined: true, Seal: open, Stop: "exiting"}, "stopping:info"},
 		{lifecycle.Facts{Open: true, Seal: open, Suspended: true}, "hibernating:error under_replicated:error"},
-		{lifecycle.Facts{Open: true, Seal: api.SealQuiet, Stop: "exiting"}, "sealed:error"},
-		{lifecycle.Facts{Open: true, Seal: api.SealEnded, Suspended: true}, "ended:error under_replicated:error"},
+		{lifecycle.Facts{Open: true, Seal: console.SealQuiet, Stop: "exiting"}, "sealed:error"},
+		{lifecycle.Facts{Open: true, Seal: console.SealEnded, Suspended: true}, "ended:error under_replicated:error"},
 	} {
 		want, _ := c.facts.State()
 		s := lifecycle.Status{Facts: c.facts, Voting: c.facts.Open, Loading: !c.facts.Open}
 		if c.facts.Stop != "" {
 			s.Reasons = []string{"this node is stopping"}
 		}
-		for _, s.Lifecycle = range []api.Lifecycle{c.facts.Describe(), {}} {
+		for _, s.Lifecycle = range []console.Lifecycle{c.facts.Describe(), {}} {
 			f := flawless(3)
 			n := &f.Nodes[1]
 			n.Report.setLifecycle(s)
 			if n.Draining = c.facts.Draining; want == lifecycle.Joining {
-				n.State = api.NodeJoining
+				n.State = console.NodeJoining
 			}
 			if got := summarize(Assess(*f)); got != c.findings || !n.is(want) {
 				t.Errorf("%s, reported as %q: shown as %+v with %q", want, s.Lifecycle.State, n.lifecycle(), got)

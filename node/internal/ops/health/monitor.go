@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/query"
@@ -37,9 +37,9 @@ type Options struct {
 	Policy  Policy
 	Queries *query.Service
 	View    func() *ring.View
-	Links   func() []api.Link
+	Links   func() []console.Link
 	// Status includes Ready and Reasons.
-	Status    func() api.Status
+	Status    func() console.Status
 	Lifecycle Lifecycle
 	// Report describes the local node. The Monitor adds what the other options tell.
 	Report  func() Report
@@ -81,8 +81,8 @@ type Monitor struct {
 // survey is the result of asking all nodes once.
 type survey struct {
 	facts     Facts
-	health    func() api.Health
-	ownership func() api.Ownership
+	health    func() console.Health
+	ownership func() console.Ownership
 }
 
 type reportQuestion struct {
@@ -185,7 +185,7 @@ func (m *Monitor) gather(ctx context.Context, probe bool) Facts {
 	}
 	up := linked(f.Status.NodeID, f.Status.Links)
 	for _, row := range f.Status.Nodes {
-		n := Node{Node: row, Silent: api.SilentTimeout}
+		n := Node{Node: row, Silent: console.SilentTimeout}
 		switch a := answers[row.ID]; {
 		case a != nil && a.Err == nil:
 			n.Report, n.Silent = &a.Value, ""
@@ -194,7 +194,7 @@ func (m *Monitor) gather(ctx context.Context, probe bool) Facts {
 		case !up[row.ID] || a != nil && errors.Is(a.Err, query.ErrUnreachable):
 			n.Silent = absence(row)
 		case a != nil && errors.Is(a.Err, query.ErrUnsupported):
-			n.Silent = api.SilentUnsupported
+			n.Silent = console.SilentUnsupported
 		}
 		f.Nodes = append(f.Nodes, n)
 	}
@@ -207,24 +207,24 @@ func lifetime(nodes int) time.Duration { return time.Second + time.Duration(node
 func (m *Monitor) survey() *survey {
 	return m.current.get(lifetime(len(m.o.View().Nodes)), func() *survey {
 		s := &survey{facts: m.gather(context.Background(), true)}
-		s.health = sync.OnceValue(func() api.Health { return Assess(s.facts) })
-		s.ownership = sync.OnceValue(func() api.Ownership { return ownership(&s.facts) })
+		s.health = sync.OnceValue(func() console.Health { return Assess(s.facts) })
+		s.ownership = sync.OnceValue(func() console.Ownership { return ownership(&s.facts) })
 		return s
 	})
 }
 
 // Health implements console.Overview.
-func (m *Monitor) Health() api.Health { return m.survey().health() }
+func (m *Monitor) Health() console.Health { return m.survey().health() }
 
 // Ownership implements console.Overview.
-func (m *Monitor) Ownership() api.Ownership { return m.survey().ownership() }
+func (m *Monitor) Ownership() console.Ownership { return m.survey().ownership() }
 
 // Nodes implements console.Overview.
-func (m *Monitor) Nodes() api.Nodes {
+func (m *Monitor) Nodes() console.Nodes {
 	f := &m.survey().facts
-	out := api.Nodes{NodeID: f.Status.NodeID, At: f.Status.Now, Nodes: []api.NodeDetail{}}
+	out := console.Nodes{NodeID: f.Status.NodeID, At: f.Status.Now, Nodes: []console.NodeDetail{}}
 	for _, n := range f.Nodes {
-		detail := api.NodeDetail{Node: n.Node, Silent: n.Silent}
+		detail := console.NodeDetail{Node: n.Node, Silent: n.Silent}
 		if n.Report != nil {
 			detail.Report = new(n.Report.NodeReport)
 			detail.Report.Lifecycle = n.lifecycle()

@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/histogram"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/query"
@@ -123,10 +123,10 @@ func newFleet(t *testing.T, size int, run bool) *fleet {
 	}
 	for i, m := range f.nodes {
 		self := nodeID(i)
-		links := func() (all []api.Link) {
+		links := func() (all []console.Link) {
 			for j, other := range f.nodes {
 				if j != i {
-					all = append(all, api.Link{Node: base.Nodes[j].ID, Up: other.Healthy()})
+					all = append(all, console.Link{Node: base.Nodes[j].ID, Up: other.Healthy()})
 				}
 			}
 			return all
@@ -139,7 +139,7 @@ func newFleet(t *testing.T, size int, run bool) *fleet {
 			Clients:   m,
 			Lifecycle: ailing{m: m},
 			Report:    func() Report { return *goodReport() },
-			Status: func() api.Status {
+			Status: func() console.Status {
 				st := base.Status
 				st.NodeID, st.Links = string(self), links()
 				for j, info := range f.View().Nodes {
@@ -353,7 +353,7 @@ func TestBucketIsProbedOnDemandOnly(t *testing.T) {
 		bucket := func(after time.Duration) string {
 			time.Sleep(after)
 			h := f.nodes[0].Health()
-			return h.Checks[slices.IndexFunc(h.Checks, func(c api.Check) bool { return c.Name == "bucket" })].Result
+			return h.Checks[slices.IndexFunc(h.Checks, func(c console.Check) bool { return c.Name == "bucket" })].Result
 		}
 		if time.Sleep(time.Minute); other.probes.Load() != 0 {
 			t.Errorf("%d probes that nobody asked for", other.probes.Load())
@@ -366,13 +366,13 @@ func TestBucketIsProbedOnDemandOnly(t *testing.T) {
 			t.Errorf("a bucket that hangs: %s", got)
 		}
 		other.bucket.Store(nil)
-		if time.Sleep(time.Minute); f.nodes[0].Events(1).Events[0].Severity != api.SeverityInfo {
+		if time.Sleep(time.Minute); f.nodes[0].Events(1).Events[0].Severity != console.SeverityInfo {
 			t.Errorf("the repair went unnoticed: %+v", f.nodes[0].Events(1))
 		}
 	})
 }
 
-func kinds(events []api.Event) string {
+func kinds(events []console.Event) string {
 	var all []string
 	for _, e := range slices.Backward(events) {
 		all = append(all, e.Kind+":"+e.Node+":"+e.Severity)
@@ -394,7 +394,7 @@ func TestEventsAppearOnceOnEveryNode(t *testing.T) {
 		const want = "verdict::info node_failed:n0:error verdict::error node_started:n0:info verdict::info"
 		for _, m := range f.nodes[1:] {
 			events := slices.DeleteFunc(m.Events(100).Events,
-				func(e api.Event) bool { return e.Kind == api.EventNodeJoined })
+				func(e console.Event) bool { return e.Kind == console.EventNodeJoined })
 			if got := kinds(events); got != want {
 				t.Errorf("%s has %s", m.o.Self, got)
 			}
@@ -404,7 +404,7 @@ func TestEventsAppearOnceOnEveryNode(t *testing.T) {
 
 func TestWatcherNamesEachChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var got []api.Event
+		var got []console.Event
 		w := watcher{record: func(e event) { got = append(got, e.Event) }, snapshot: time.Now()}
 		o := observation{seal: "open", generation: 1, nodes: []ring.NodeInfo{{Node: ring.Node{ID: "a"}, Alive: true}}}
 		for _, c := range []struct {
@@ -440,7 +440,7 @@ func TestWatcherNamesEachChange(t *testing.T) {
 func TestEventLogKeepsFlapsAndFitsOneAnswer(t *testing.T) {
 	var log eventLog
 	report := func(witness, state string, second int) event {
-		return event{Event: api.Event{At: now.Add(time.Duration(second) * time.Second)}, Subject: "s", State: state,
+		return event{Event: console.Event{At: now.Add(time.Duration(second) * time.Second)}, Subject: "s", State: state,
 			Witness: witness}
 	}
 	log.merge(report("a", "down", 0), report("a", "up", 1), report("a", "down", 4))
@@ -453,7 +453,7 @@ func TestEventLogKeepsFlapsAndFitsOneAnswer(t *testing.T) {
 	id := strings.Repeat("n", 32)
 	var many []event
 	for i := range 2 * maxEvents {
-		e := nodeEvent(ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(id)}}, api.EventDrainCancelled, "warning",
+		e := nodeEvent(ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(id)}}, console.EventDrainCancelled, "warning",
 			"life", fmt.Sprint(i), "")
 		e.Witness, e.Text, e.At = id, strings.Repeat("x", maxEventText), time.Now()
 		many = append(many, e)
@@ -469,7 +469,7 @@ type serving struct{}
 func (serving) WasReady() bool { return true }
 
 func (serving) Facts() lifecycle.Facts {
-	return lifecycle.Facts{Open: true, Joined: true, Seal: api.SealOpen}
+	return lifecycle.Facts{Open: true, Joined: true, Seal: console.SealOpen}
 }
 
 func (s serving) Status() lifecycle.Status {

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/contract/replicas"
 	"kai/node/ring"
@@ -55,15 +55,15 @@ func classify(f *Facts) []partitionState {
 }
 
 var stateLetters = [numStates]byte{
-	replicated: api.PartitionHealthy, moving: api.PartitionMoving,
-	underReplicated: api.PartitionUnderReplicated,
-	readOnly:        api.PartitionUnavailable, noQuorum: api.PartitionUnavailable,
+	replicated: console.PartitionHealthy, moving: console.PartitionMoving,
+	underReplicated: console.PartitionUnderReplicated,
+	readOnly:        console.PartitionUnavailable, noQuorum: console.PartitionUnavailable,
 }
 
-func ownership(f *Facts) api.Ownership {
-	o := api.Ownership{
+func ownership(f *Facts) console.Ownership {
+	o := console.Ownership{
 		NodeID: f.Status.NodeID, Partitions: len(f.Placement),
-		Nodes: []string{}, Owners: []byte{}, Moves: []api.PartitionMove{},
+		Nodes: []string{}, Owners: []byte{}, Moves: []console.PartitionMove{},
 	}
 	indexes := map[ring.NodeID]int{}
 	index := func(id ring.NodeID) int {
@@ -92,7 +92,7 @@ func ownership(f *Facts) api.Ownership {
 			o.Owners = binary.LittleEndian.AppendUint16(o.Owners, uint16(owner))
 		}
 		if len(c.Next) > 0 {
-			move := api.PartitionMove{Partition: p}
+			move := console.PartitionMove{Partition: p}
 			for _, id := range c.Next {
 				move.To = append(move.To, index(id))
 			}

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/histogram"
-	"kai/node/internal/contract/api"
 	"kai/node/memcache"
 )
 
@@ -82,8 +82,8 @@ func (s *sample) subtract(o *sample) {
 // totals are the counters since the node started.
 type totals struct {
 	sample
-	causes   []api.RefusalCount // in a fixed order
-	shedding uint64             // seconds
+	causes   []console.RefusalCount // in a fixed order
+	shedding uint64                 // seconds
 }
 
 // sampler keeps the last hour of a node's traffic. It only reads counters that exist anyway.
@@ -123,7 +123,7 @@ func (s *sampler) read() (t totals) {
 	})
 	s.clients.Refusals(func(cause, fix string, n uint64) {
 		t.Refusals += n
-		t.causes = append(t.causes, api.RefusalCount{Cause: cause, Fix: fix, Count: n})
+		t.causes = append(t.causes, console.RefusalCount{Cause: cause, Fix: fix, Count: n})
 	})
 	s.clients.Counters(func(name string, n uint64) {
 		if name == "kai_shedding_seconds" {

@@ -3,7 +3,7 @@ package health
 import (
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func TestErrorsSettingIsCompared(t *testing.T) {
@@ -17,7 +17,7 @@ func TestErrorsSettingIsCompared(t *testing.T) {
 		f := flawless(len(values))
 		for i, value := range values {
 			if value != unreported {
-				f.Nodes[i].Report.Settings = SharedSettings([]api.Setting{{Name: "KAI_ERRORS", Value: value}})
+				f.Nodes[i].Report.Settings = SharedSettings([]console.Setting{{Name: "KAI_ERRORS", Value: value}})
 			}
 		}
 		if got := summarize(Assess(*f)); got != want {

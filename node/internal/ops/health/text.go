@@ -8,8 +8,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/contract/api"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 )
 
 // Sanitize returns a copy of h in which every text is one bounded line of printable characters.
-func Sanitize(h api.Health) api.Health {
+func Sanitize(h console.Health) console.Health {
 	plainAll(&h.NodeID, &h.Cluster, &h.Verdict, &h.Cause, &h.NextStep)
 	h.Findings, h.Checks = slices.Clone(h.Findings), slices.Clone(h.Checks)
 	for i := range h.Findings {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
 )
@@ -40,7 +40,7 @@ type observation struct {
 	moving     bool
 	generation uint32    // the highest of any partition; a recovery raises it
 	snapshot   time.Time // the cut of the newest one
-	seal       string    // an api.SealState, or "hibernating"
+	seal       string    // an console.SealState, or "hibernating"
 }
 
 // watch records events until ctx ends. It starts once the node has been ready: before that, the node is still learning
@@ -74,17 +74,17 @@ func (m *Monitor) observation(c *Cluster) observation {
 }
 
 var sealTexts = map[string]string{
-	string(api.SealOpen):          "Writes resumed",
-	string(api.SealQuiet):         "Writes stopped for a seal",
-	string(api.SealSet):           "Replicas were sealed",
-	string(api.SealEnded):         "The cluster ended",
+	string(console.SealOpen):      "Writes resumed",
+	string(console.SealQuiet):     "Writes stopped for a seal",
+	string(console.SealSet):       "Replicas were sealed",
+	string(console.SealEnded):     "The cluster ended",
 	string(lifecycle.Hibernating): "The cluster began to hibernate",
 }
 
 func (w *watcher) observe(o observation) {
 	emit := func(kind, severity, subject, state, text string) {
 		if w.started {
-			shown := api.Event{Kind: kind, Severity: severity, Text: text}
+			shown := console.Event{Kind: kind, Severity: severity, Text: text}
 			w.record(event{Event: shown, Subject: subject, State: state})
 		}
 	}
@@ -92,24 +92,24 @@ func (w *watcher) observe(o observation) {
 	switch {
 	case o.moving:
 		if w.lastMove.IsZero() {
-			emit(api.EventRebalanceStarted, api.SeverityInfo, "rebalance", "started", "Rebalancing started")
+			emit(console.EventRebalanceStarted, console.SeverityInfo, "rebalance", "started", "Rebalancing started")
 		}
 		w.lastMove = time.Now()
 	case !w.lastMove.IsZero() && time.Since(w.lastMove) >= movesEnded:
 		w.lastMove = time.Time{}
-		emit(api.EventRebalanceFinished, api.SeverityInfo, "rebalance", "finished", "Rebalancing finished")
+		emit(console.EventRebalanceFinished, console.SeverityInfo, "rebalance", "finished", "Rebalancing finished")
 	}
 	if o.generation > w.generation {
-		emit(api.EventRecovery, api.SeverityWarning, "recovery", fmt.Sprint(o.generation),
+		emit(console.EventRecovery, console.SeverityWarning, "recovery", fmt.Sprint(o.generation),
 			"Partitions were recovered from a loss of quorum")
 	}
 	if cut := o.snapshot.UTC().Format(time.RFC3339); o.snapshot.After(w.snapshot) {
-		emit(api.EventSnapshot, api.SeverityInfo, "snapshot "+cut, "complete",
+		emit(console.EventSnapshot, console.SeverityInfo, "snapshot "+cut, "complete",
 			"The snapshot of "+cut+" is complete")
 		w.snapshot = o.snapshot
 	}
 	if o.seal != w.seal {
-		emit(api.EventSeal, api.SeverityWarning, "seal", o.seal, sealTexts[o.seal])
+		emit(console.EventSeal, console.SeverityWarning, "seal", o.seal, sealTexts[o.seal])
 	}
 	w.started, w.generation, w.seal = true, o.generation, o.seal
 }
@@ -127,20 +127,20 @@ func (w *watcher) observeNodes(nodes []ring.NodeInfo) {
 			w.record(arrival(n, !known))
 			continue
 		case n.Alive && !old.Alive:
-			w.record(nodeEvent(n, api.EventNodeReturned, api.SeverityInfo, "life", running(n), "is back"))
+			w.record(nodeEvent(n, console.EventNodeReturned, console.SeverityInfo, "life", running(n), "is back"))
 		case !n.Alive && old.Alive && n.Left:
-			w.record(nodeEvent(n, api.EventNodeLeft, api.SeverityInfo, "life", "left", "shut down"))
+			w.record(nodeEvent(n, console.EventNodeLeft, console.SeverityInfo, "life", "left", "shut down"))
 		case !n.Alive && old.Alive:
-			w.record(nodeEvent(n, api.EventNodeFailed, api.SeverityError, "life", "failed",
+			w.record(nodeEvent(n, console.EventNodeFailed, console.SeverityError, "life", "failed",
 				"stopped responding"))
 		}
 		drain := fmt.Sprint("drain ", n.Process)
 		switch {
 		case !n.Alive || n.Draining == old.Draining:
 		case n.Draining:
-			w.record(nodeEvent(n, api.EventDrainStarted, api.SeverityInfo, drain, "on", "started to drain"))
+			w.record(nodeEvent(n, console.EventDrainStarted, console.SeverityInfo, drain, "on", "started to drain"))
 		default:
-			w.record(nodeEvent(n, api.EventDrainCancelled, api.SeverityInfo, drain, "off", "stopped draining"))
+			w.record(nodeEvent(n, console.EventDrainCancelled, console.SeverityInfo, drain, "off", "stopped draining"))
 		}
 	}
 }
@@ -149,9 +149,9 @@ func running(n ring.NodeInfo) string { return fmt.Sprint("running ", n.Process) 
 
 func arrival(n ring.NodeInfo, isNew bool) event {
 	if isNew {
-		return nodeEvent(n, api.EventNodeJoined, api.SeverityInfo, "life", running(n), "joined")
+		return nodeEvent(n, console.EventNodeJoined, console.SeverityInfo, "life", running(n), "joined")
 	}
-	return nodeEvent(n, api.EventNodeStarted, api.SeverityInfo, "life", running(n), "restarted")
+	return nodeEvent(n, console.EventNodeStarted, console.SeverityInfo, "life", running(n), "restarted")
 }
 
 func nodeEvent(n ring.NodeInfo, kind, severity, aspect, state, what string) event {
@@ -160,7 +160,7 @@ func nodeEvent(n ring.NodeInfo, kind, severity, aspect, state, what string) even
 		text = "Node " + n.Name + " at " + n.PeerAddr + " " + what
 	}
 	return event{
-		Event:   api.Event{Kind: kind, Severity: severity, Node: id, Text: text},
+		Event:   console.Event{Kind: kind, Severity: severity, Node: id, Text: text},
 		Subject: id + " " + aspect, State: state,
 	}
 }
@@ -181,8 +181,8 @@ func (m *Monitor) observers() (nodes []ring.NodeID) {
 }
 
 var verdictSeverities = map[string]string{
-	api.Healthy: api.SeverityInfo, api.Degraded: api.SeverityError,
-	api.Unavailable: api.SeverityCritical,
+	console.Healthy: console.SeverityInfo, console.Degraded: console.SeverityError,
+	console.Unavailable: console.SeverityCritical,
 }
 
 // observe works while this node is an observer, until ctx ends. It records changes of the verdict and of the nodes'
@@ -211,8 +211,8 @@ func (m *Monitor) observe(ctx context.Context) {
 		m.recordConditions(&facts)
 		if h.Verdict != last {
 			last = h.Verdict
-			m.record(event{Subject: "verdict", State: h.Verdict, Event: api.Event{
-				Kind: api.EventVerdict, Severity: verdictSeverities[h.Verdict],
+			m.record(event{Subject: "verdict", State: h.Verdict, Event: console.Event{
+				Kind: console.EventVerdict, Severity: verdictSeverities[h.Verdict],
 				Text: "The cluster is " + h.Verdict + ": " + lowerFirst(h.Cause),
 			}})
 		}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/query"
@@ -62,21 +62,21 @@ func New(o Options) *Inspector {
 }
 
 // InspectKey implements console.KeyInspector.
-func (in *Inspector) InspectKey(ctx context.Context, key []byte) (api.KeyInspection, error) {
+func (in *Inspector) InspectKey(ctx context.Context, key []byte) (console.KeyInspection, error) {
 	c := in.o.Cluster()
 	if c == nil {
-		return api.KeyInspection{}, errNoDataPath
+		return console.KeyInspection{}, errNoDataPath
 	}
 	l := in.locate(ctx, c, [][]byte{key}, nil)[0]
 	in.readOldReplicas(ctx, &l)
-	result := api.KeyInspection{
-		KeyName: api.NameKey(key), NodeID: string(in.o.Self), Partition: int(l.partition), Epoch: l.conf.Epoch,
+	result := console.KeyInspection{
+		KeyName: console.NameKey(key), NodeID: string(in.o.Self), Partition: int(l.partition), Epoch: l.conf.Epoch,
 		Moving: len(l.conf.Next) > 0, Coordinator: string(l.conf.Members[0]),
 	}
 	view, now, newest := in.o.View(), time.Now(), l.newest()
 	for _, r := range l.replicas {
 		info, _ := view.Find(r.node)
-		row := api.KeyReplica{
+		row := console.KeyReplica{
 			Node: string(r.node), Zone: info.Zone, Addr: info.PeerAddr, Role: roleOf(l.conf, r.node),
 			State: l.stateOf(&r, now), Detail: r.Detail,
 		}
@@ -98,11 +98,11 @@ func (in *Inspector) InspectKey(ctx context.Context, key []byte) (api.KeyInspect
 func roleOf(conf ring.Configuration, node ring.NodeID) string {
 	switch {
 	case !slices.Contains(conf.Members, node):
-		return api.ReplicaJoining
+		return console.ReplicaJoining
 	case len(conf.Next) > 0 && !slices.Contains(conf.Next, node):
-		return api.ReplicaLeaving
+		return console.ReplicaLeaving
 	}
-	return api.ReplicaMember
+	return console.ReplicaMember
 }
 
 // newest returns the readable replica with the highest ballot, or nil if there is none.
@@ -118,33 +118,33 @@ func (l *location) newest() (newest *replicaHead) {
 func (l *location) stateOf(r *replicaHead, now time.Time) string {
 	switch {
 	case r.err != nil:
-		return api.KeyUnreachable
+		return console.KeyUnreachable
 	case r.Corrupt:
-		return api.KeyCorrupt
+		return console.KeyCorrupt
 	case r.Kind == record.Absent:
-		return api.KeyAbsent
+		return console.KeyAbsent
 	case r.Kind == record.Tombstone:
-		return api.KeyDeleted
+		return console.KeyDeleted
 	case r.Era < l.era && record.Precedes(r.Version, l.era):
-		return api.KeyFlushed
+		return console.KeyFlushed
 	case r.Expiry != 0 && int64(r.Expiry) <= now.Unix():
-		return api.KeyExpired
+		return console.KeyExpired
 	case r.Stale:
-		return api.KeyStale
+		return console.KeyStale
 	}
-	return api.KeyPresent
+	return console.KeyPresent
 }
 
 func (l *location) isLive(r *replicaHead, now time.Time) bool {
 	state := l.stateOf(r, now)
-	return state == api.KeyPresent || state == api.KeyStale
+	return state == console.KeyPresent || state == console.KeyStale
 }
 
-func (h *head) version() *api.KeyVersion {
+func (h *head) version() *console.KeyVersion {
 	if h.Kind == record.Absent {
 		return nil
 	}
-	v := &api.KeyVersion{
+	v := &console.KeyVersion{
 		Ballot: h.Ballot.String(), CAS: uint64(h.CAS), Bytes: h.Bytes, Flags: h.Flags, Written: h.Version.Time(),
 	}
 	if h.Expiry != 0 {
@@ -157,16 +157,16 @@ func (h *head) version() *api.KeyVersion {
 const recentWrite = 2 * time.Second
 
 // judge returns the agreement of the replicas and its explanation.
-func judge(replicas []api.KeyReplica, now time.Time) (agreement, summary string) {
+func judge(replicas []console.KeyReplica, now time.Time) (agreement, summary string) {
 	var behind, joining, corrupt, silent int
-	var newest api.KeyReplica
+	var newest console.KeyReplica
 	for _, r := range replicas {
 		switch {
-		case r.State == api.KeyUnreachable:
+		case r.State == console.KeyUnreachable:
 			silent++
-		case r.State == api.KeyCorrupt:
+		case r.State == console.KeyCorrupt:
 			corrupt++
-		case r.Behind && r.Role == api.ReplicaJoining:
+		case r.Behind && r.Role == console.ReplicaJoining:
 			joining++
 		case r.Behind:
 			behind++
@@ -184,14 +184,14 @@ func judge(replicas []api.KeyReplica, now time.Time) (agreement, summary string)
 	}
 	switch {
 	case silent == len(replicas):
-		return api.KeyIncomplete, "No replica answered; see kai status."
+		return console.KeyIncomplete, "No replica answered; see kai status."
 	case behind+joining+corrupt > 0:
-		agreement = api.KeyDiverged
+		agreement = console.KeyDiverged
 	case silent > 0:
-		agreement = api.KeyIncomplete
+		agreement = console.KeyIncomplete
 		sentences = append(sentences, "The key is "+newest.State+" on the replicas that answered.")
 	default:
-		return api.KeyAgreed, "All replicas agree: the key is " + newest.State + "."
+		return console.KeyAgreed, "All replicas agree: the key is " + newest.State + "."
 	}
 	say(behind, "replica is behind.", "replicas are behind.")
 	say(corrupt, "replica holds a corrupt record.", "replicas hold a corrupt record.")

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/query"
 	"kai/node/message"
@@ -254,7 +254,7 @@ func TestTheLongestKeysFitInQueries(t *testing.T) {
 	answer, _ := json.Marshal(hotkeys.Report{
 		Hot: slices.Repeat([]hotkeys.Hot{hot}, reportKeys), Large: slices.Repeat([]hotkeys.Large{large}, reportKeys),
 	})
-	if len(question) > query.MaxQuestion || len(answer) > query.MaxAnswer || reportKeys < api.MaxTopKeys {
+	if len(question) > query.MaxQuestion || len(answer) > query.MaxAnswer || reportKeys < console.MaxTopKeys {
 		t.Errorf("a question has %d bytes and an answer %d", len(question), len(answer))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
@@ -18,7 +18,7 @@ const (
 	topicCorrect = "keys.correct"
 
 	// reportKeys of each kind fit in query.MaxAnswer.
-	reportKeys = 2 * api.MaxTopKeys
+	reportKeys = 2 * console.MaxTopKeys
 	// minSamples keeps out keys that were sampled once, which says nothing about their rate.
 	minSamples = 1.5
 	// checkBudget is the time after which no further batch of large keys is checked against the replicas.
@@ -47,14 +47,14 @@ func (in *Inspector) answerCorrect(_ context.Context, q correction) (struct{}, e
 }
 
 // TopKeys implements console.KeyInspector.
-func (in *Inspector) TopKeys(ctx context.Context, limit int) (api.TopKeys, error) {
+func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, error) {
 	c := in.o.Cluster()
 	if c == nil {
-		return api.TopKeys{}, errNoDataPath
+		return console.TopKeys{}, errNoDataPath
 	}
-	top := api.TopKeys{
+	top := console.TopKeys{
 		Sampled: true, Note: note, WindowSeconds: hotkeys.Window.Seconds(),
-		Missing: []api.MissingNode{}, Hottest: []api.HotKey{}, Largest: []api.LargeKey{},
+		Missing: []console.MissingNode{}, Hottest: []console.HotKey{}, Largest: []console.LargeKey{},
 	}
 	var hot []hotkeys.Hot
 	var large []hotkeys.Large
@@ -63,7 +63,7 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (api.TopKeys, error
 	question := sampleQuestion{Limit: max(2*limit, batchKeys)}
 	for _, a := range query.AskAll[hotkeys.Report](ctx, in.o.Queries, topicSample, question) {
 		if a.Err != nil {
-			top.Missing = append(top.Missing, api.MissingNode{Node: string(a.Node), Reason: a.Err.Error()})
+			top.Missing = append(top.Missing, console.MissingNode{Node: string(a.Node), Reason: a.Err.Error()})
 			continue
 		}
 		top.Nodes++
@@ -73,23 +73,23 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (api.TopKeys, error
 		hot, large = append(hot, a.Value.Hot...), append(large, a.Value.Large...)
 	}
 	for _, n := range in.o.View().Nodes {
-		listed := slices.ContainsFunc(top.Missing, func(m api.MissingNode) bool { return m.Node == string(n.ID) })
+		listed := slices.ContainsFunc(top.Missing, func(m console.MissingNode) bool { return m.Node == string(n.ID) })
 		if !n.Alive && !n.Left && !listed && !slices.Contains(sizes.nodes, n.ID) {
-			top.Missing = append(top.Missing, api.MissingNode{Node: string(n.ID), Reason: "the node is down"})
+			top.Missing = append(top.Missing, console.MissingNode{Node: string(n.ID), Reason: "the node is down"})
 		}
 	}
 	for _, h := range hotkeys.Hottest(hot, len(hot)) {
 		if h.Samples >= minSamples && len(top.Hottest) < limit {
-			top.Hottest = append(top.Hottest, api.HotKey{
-				KeyName: api.NameKey(h.Key), Partition: int(c.partitionOf(h.Key)),
+			top.Hottest = append(top.Hottest, console.HotKey{
+				KeyName: console.NameKey(h.Key), Partition: int(c.partitionOf(h.Key)),
 				ReadsPerSecond: h.Reads, WritesPerSecond: h.Writes, Samples: int(math.Round(h.Samples)),
 				Share: min(1, (h.Reads+h.Writes)/top.RequestsPerSecond),
 			})
 		}
 	}
 	for _, l := range sizes.largest(ctx, hotkeys.Largest(large, len(large)), limit) {
-		top.Largest = append(top.Largest, api.LargeKey{
-			KeyName: api.NameKey(l.Key), Partition: int(c.partitionOf(l.Key)), Bytes: l.Bytes, Seen: l.Seen.UTC(),
+		top.Largest = append(top.Largest, console.LargeKey{
+			KeyName: console.NameKey(l.Key), Partition: int(c.partitionOf(l.Key)), Bytes: l.Bytes, Seen: l.Seen.UTC(),
 		})
 	}
 	return top, nil

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"kai/node/console"
 	"kai/node/flight"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )
@@ -29,9 +29,9 @@ type requestsQuestion struct {
 }
 
 type requestsAnswer struct {
-	Batches   []api.RequestBatch `json:"batches"`
-	Internal  []api.RequestBatch `json:"internal"`
-	Truncated bool               `json:"truncated"`
+	Batches   []console.RequestBatch `json:"batches"`
+	Internal  []console.RequestBatch `json:"internal"`
+	Truncated bool                   `json:"truncated"`
 }
 
 // RequestGatherer collects the recorded requests of all nodes.
@@ -49,14 +49,14 @@ func NewRequestGatherer(t *Tracer, queries *query.Service, view func() *ring.Vie
 
 // ClusterRequests implements console.ClusterTracer.
 func (g *RequestGatherer) ClusterRequests(
-	ctx context.Context, filter api.RequestFilter,
-) (api.ClusterRequests, error) {
+	ctx context.Context, filter console.RequestFilter,
+) (console.ClusterRequests, error) {
 	for _, class := range filter.Classes {
 		if _, ok := flight.ClassOf(class); !ok {
-			return api.ClusterRequests{}, errUnknownClass
+			return console.ClusterRequests{}, errUnknownClass
 		}
 	}
-	all := api.ClusterRequests{Missing: []api.MissingRequests{}}
+	all := console.ClusterRequests{Missing: []console.MissingRequests{}}
 	wanted := func(id ring.NodeID) bool { return filter.Node == "" || filter.Node == string(id) }
 	var nodes []ring.NodeID
 	if wanted(g.self) {
@@ -68,7 +68,7 @@ func (g *RequestGatherer) ClusterRequests(
 		case info.Alive:
 			nodes = append(nodes, info.ID)
 		case !info.Left || filter.Node != "":
-			all.Missing = append(all.Missing, api.MissingRequests{Node: string(info.ID), Error: "the node is down"})
+			all.Missing = append(all.Missing, console.MissingRequests{Node: string(info.ID), Error: "the node is down"})
 		}
 	}
 	if len(nodes)+len(all.Missing) == 0 {
@@ -79,24 +79,24 @@ func (g *RequestGatherer) ClusterRequests(
 		func(ring.NodeID) any { return question })
 	for _, a := range answers {
 		if a.Err != nil {
-			all.Missing = append(all.Missing, api.MissingRequests{Node: string(a.Node), Error: a.Err.Error()})
+			all.Missing = append(all.Missing, console.MissingRequests{Node: string(a.Node), Error: a.Err.Error()})
 			continue
 		}
 		all.Answered++
 		all.Batches, all.Internal = append(all.Batches, a.Value.Batches...), append(all.Internal, a.Value.Internal...)
 		all.Truncated = all.Truncated || a.Value.Truncated
 	}
-	slices.SortFunc(all.Missing, func(a, b api.MissingRequests) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortFunc(all.Missing, func(a, b console.MissingRequests) int { return cmp.Compare(a.Node, b.Node) })
 	all.Batches, all.Internal = joinForwarded(all.Batches, filter.Limit), joinForwarded(all.Internal, filter.Limit)
 	return all, nil
 }
 
 // joinForwarded returns the newest limit batches, each once. What a node ran for another goes below the step that
 // sent it, and is listed by itself only if the sender did not record the batch.
-func joinForwarded(batches []api.RequestBatch, limit int) []api.RequestBatch {
+func joinForwarded(batches []console.RequestBatch, limit int) []console.RequestBatch {
 	type link struct{ trace, span string }
-	remotes := map[link]*api.Request{}
-	var own, forwarded []api.RequestBatch
+	remotes := map[link]*console.Request{}
+	var own, forwarded []console.RequestBatch
 	for _, b := range batches {
 		if len(b.Requests) == 0 {
 			continue
@@ -110,7 +110,7 @@ func joinForwarded(batches []api.RequestBatch, limit int) []api.RequestBatch {
 			remotes[link{r.TraceID, r.ParentSpanID}] = &b.Requests[i]
 		}
 	}
-	joined, index := make([]api.RequestBatch, 0, len(own)), map[string]int{}
+	joined, index := make([]console.RequestBatch, 0, len(own)), map[string]int{}
 	for _, b := range slices.Concat(own, forwarded) {
 		if i, ok := index[b.ID]; ok {
 			joined[i].Classes = union(joined[i].Classes, b.Classes)
@@ -132,8 +132,8 @@ func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-func newest(batches []api.RequestBatch, limit int) []api.RequestBatch {
-	slices.SortStableFunc(batches, func(a, b api.RequestBatch) int { return b.Began.Compare(a.Began) })
+func newest(batches []console.RequestBatch, limit int) []console.RequestBatch {
+	slices.SortStableFunc(batches, func(a, b console.RequestBatch) int { return b.Began.Compare(a.Began) })
 	return batches[:max(0, min(limit, len(batches)))]
 }
 
@@ -152,7 +152,7 @@ func (t *Tracer) answer(_ context.Context, q requestsQuestion) (a requestsAnswer
 }
 
 // batches merges the batches of the question's classes, newest first.
-func (t *Tracer) batches(q requestsQuestion, internal bool, addrs map[ring.NodeID]string) []api.RequestBatch {
+func (t *Tracer) batches(q requestsQuestion, internal bool, addrs map[ring.NodeID]string) []console.RequestBatch {
 	var classes flight.Class
 	for _, name := range q.Classes {
 		c, _ := flight.ClassOf(name) // a later release may know more
@@ -161,9 +161,9 @@ func (t *Tracer) batches(q requestsQuestion, internal bool, addrs map[ring.NodeI
 	if len(q.Classes) == 0 {
 		classes = ^classes
 	}
-	var all []api.RequestBatch
+	var all []console.RequestBatch
 	for _, b := range t.recorder.Batches(classes, internal, q.Limit) {
-		batch := api.RequestBatch{Node: string(t.o.Self), Recorded: b.Recorded, Size: b.Recorded}
+		batch := console.RequestBatch{Node: string(t.o.Self), Recorded: b.Recorded, Size: b.Recorded}
 		for _, f := range b.Examples {
 			r := request(f, addrs)
 			r.Node = batch.Node
@@ -179,7 +179,7 @@ func (t *Tracer) batches(q requestsQuestion, internal bool, addrs map[ring.NodeI
 }
 
 // fit returns the leading batches whose JSON fits into bytes, and its size. The last may lose examples.
-func fit(batches []api.RequestBatch, bytes int) (fitting []api.RequestBatch, used int) {
+func fit(batches []console.RequestBatch, bytes int) (fitting []console.RequestBatch, used int) {
 	for _, b := range batches {
 		for ; ; b.Requests = b.Requests[:1] {
 			if text, err := json.Marshal(b); err == nil && used+len(text) < bytes {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/memcache"
 	"kai/node/ring"
 	"kai/node/store"
@@ -154,15 +154,15 @@ func (s scrape) traces() {
 
 func (s scrape) status() {
 	st := s.o.Status()
-	states := map[string]int{api.NodeAlive: 0, api.NodeDraining: 0, api.NodeLeft: 0, api.NodeDead: 0}
+	states := map[string]int{console.NodeAlive: 0, console.NodeDraining: 0, console.NodeLeft: 0, console.NodeDead: 0}
 	for _, node := range st.Nodes {
 		switch {
 		case !node.Alive:
 			states[node.State]++
 		case node.Draining:
-			states[api.NodeDraining]++
+			states[console.NodeDraining]++
 		default:
-			states[api.NodeAlive]++
+			states[console.NodeAlive]++
 		}
 	}
 	for state, count := range states {

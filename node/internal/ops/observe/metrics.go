@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"kai/node/console"
 	"kai/node/internal/base/limits"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/admission"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/ops/health"
@@ -52,7 +52,7 @@ type Options struct {
 	Usage      func() datadir.Usage
 	Membership func() membership.Stats
 	Links      func() []*peer.Client
-	Status     func() api.Status
+	Status     func() console.Status
 	Ready      func() (bool, []string)
 	Tracer     *Tracer
 	Budget     limits.Budget
@@ -65,10 +65,10 @@ type Options struct {
 	// Admission and Buffers report what clients wait for.
 	Admission   func() []admission.Stats
 	Buffers     func() (bytes int64, waiting int)
-	Security    func() api.Security
+	Security    func() console.Security
 	WrongTokens func() uint64 // sent to the admin port
 	// Users is nil without KAI_AUTH_FILE.
-	Users func() []api.UserUsage
+	Users func() []console.UserUsage
 	// BackupInterval is zero without scheduled snapshots.
 	BackupInterval time.Duration
 	Logger         *slog.Logger

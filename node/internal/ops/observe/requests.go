@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
+	"kai/node/console"
 	"kai/node/flight"
-	"kai/node/internal/contract/api"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -21,7 +21,7 @@ var (
 
 // Requests implements console.Tracer. A batch is represented by the request that waited longest. Internal requests
 // follow those of clients.
-func (t *Tracer) Requests(class string, limit int) ([]api.Request, error) {
+func (t *Tracer) Requests(class string, limit int) ([]console.Request, error) {
 	c, ok := flight.ClassOf(class)
 	if !ok {
 		return nil, errUnknownClass
@@ -32,7 +32,7 @@ func (t *Tracer) Requests(class string, limit int) ([]api.Request, error) {
 	batches := t.recorder.Batches(c, false, limit)
 	batches = append(batches, t.recorder.Batches(c, true, limit-len(batches))...)
 	addrs := t.addrs()
-	var all []api.Request
+	var all []console.Request
 	for _, b := range batches {
 		r := request(b.Examples[0], addrs)
 		r.Node, r.BatchRecorded = string(t.o.Self), b.Recorded
@@ -41,12 +41,12 @@ func (t *Tracer) Requests(class string, limit int) ([]api.Request, error) {
 	return all, nil
 }
 
-func request(f *flight.Flight, addrs map[ring.NodeID]string) api.Request {
-	r := api.Request{
+func request(f *flight.Flight, addrs map[ring.NodeID]string) console.Request {
+	r := console.Request{
 		TraceID: f.Trace(), Began: f.Began.UTC(), Took: f.Took.Seconds(), Command: f.Op.String(),
 		Outcome: f.Status.String(), Detail: f.Detail,
 		Classes: f.Class.Names(), Partition: int(f.Partition), KeyHash: fmt.Sprintf("%016x", f.Key),
-		Batch: f.Batch, Forwarded: f.Forwarded, Steps: make([]api.RequestStep, 0, len(f.Steps)),
+		Batch: f.Batch, Forwarded: f.Forwarded, Steps: make([]console.RequestStep, 0, len(f.Steps)),
 		Internal: f.Internal, Nearest: f.Nearest, BatchID: spanID(f.BatchID >> 24)[:10],
 	}
 	if addr := cmp.Or(f.Client, f.Peer); addr != nil {
@@ -67,7 +67,7 @@ func request(f *flight.Flight, addrs map[ring.NodeID]string) api.Request {
 		}
 	}
 	for _, st := range f.Steps {
-		step := api.RequestStep{Node: string(st.Node), Addr: addrs[st.Node], Message: st.Kind.String(),
+		step := console.RequestStep{Node: string(st.Node), Addr: addrs[st.Node], Message: st.Kind.String(),
 			Sent: st.Sent.Seconds(), Digest: st.Digest,
 			Queue: float64(st.Timing.Queue) / 1e6, Store: float64(st.Timing.Store) / 1e6}
 		if st.At != 0 {

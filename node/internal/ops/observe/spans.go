@@ -15,8 +15,8 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
+	"kai/node/console"
 	"kai/node/flight"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/contract/tracing"
 	"kai/node/message"
 	"kai/node/ring"
@@ -117,7 +117,7 @@ func (t *Tracer) tree(ctx context.Context, f *flight.Flight, unclaimed bool) {
 }
 
 // requestAttributes follow OpenTelemetry's conventions for databases where those have a name.
-func (t *Tracer) requestAttributes(f *flight.Flight, r *api.Request) []attribute.KeyValue {
+func (t *Tracer) requestAttributes(f *flight.Flight, r *console.Request) []attribute.KeyValue {
 	all := append(make([]attribute.KeyValue, 0, 30),
 		attribute.String("db.system.name", "kai"),
 		attribute.String("db.namespace", t.o.Cluster),
@@ -236,7 +236,7 @@ func (t *Tracer) peerService(id ring.NodeID) attribute.KeyValue {
 }
 
 // stepSpan exports message i of a request.
-func (t *Tracer) stepSpan(ctx context.Context, tracer trace.Tracer, f *flight.Flight, i int, r api.RequestStep) {
+func (t *Tracer) stepSpan(ctx context.Context, tracer trace.Tracer, f *flight.Flight, i int, r console.RequestStep) {
 	st := &f.Steps[i]
 	until, receiver := awaitedUntil(f.Steps, i), t.peerService(st.Node)
 	awaited := st.At != 0 || until > st.Sent

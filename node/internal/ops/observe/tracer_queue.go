@@ -8,9 +8,9 @@ import (
 	"time"
 	"unsafe"
 
+	"kai/node/console"
 	"kai/node/flight"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/api"
 )
 
 const (
@@ -108,11 +108,11 @@ type losses struct {
 }
 
 // Export reports what is traced and what was lost on the way to the collector.
-func (t *Tracer) Export() api.TraceExport {
+func (t *Tracer) Export() console.TraceExport {
 	l := &t.losses
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := api.TraceExport{
+	e := console.TraceExport{
 		Destination: t.o.Export.Destination, Traced: t.traced(), RequestsDropped: t.queue.dropped.Load(),
 	}
 	if t.o.Spans != nil {
@@ -139,7 +139,7 @@ func (t *Tracer) Export() api.TraceExport {
 
 // logLosses warns of new losses, at most once in lossLogEvery, until ctx ends.
 func (t *Tracer) logLosses(ctx context.Context) {
-	var logged api.TraceExport
+	var logged console.TraceExport
 	var loggedAt time.Time
 	for running := true; running; {
 		running = beat.Sleep(ctx, lossCheckEvery)

@@ -14,8 +14,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"kai/node/clock"
+	"kai/node/console"
 	"kai/node/flight"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/query"
 	"kai/node/message"
 	"kai/node/peer"
@@ -232,7 +232,7 @@ func TestClusterRequestsAreGroupedAndJoined(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	all, err := g.ClusterRequests(ctx, api.RequestFilter{Limit: 9})
+	all, err := g.ClusterRequests(ctx, console.RequestFilter{Limit: 9})
 	if err != nil || len(all.Batches) != 2 || len(all.Internal) != 1 || all.Answered != 2 || all.Truncated {
 		t.Fatalf("%+v, %v", all, err)
 	}
@@ -244,11 +244,11 @@ func TestClusterRequestsAreGroupedAndJoined(t *testing.T) {
 		fmt.Sprint(b.Classes) != "[hinted slow]" || b.Requests[0].Steps[0].Remote.Node != "node-1" {
 		t.Errorf("%+v", b)
 	}
-	all, _ = g.ClusterRequests(ctx, api.RequestFilter{Classes: []string{"hinted"}, Node: "node-1", Limit: 9})
+	all, _ = g.ClusterRequests(ctx, console.RequestFilter{Classes: []string{"hinted"}, Node: "node-1", Limit: 9})
 	if len(all.Batches) != 1 || !all.Batches[0].Requests[0].Forwarded || all.Answered != 1 || len(all.Missing) != 0 {
 		t.Errorf("hinted on node-1: %+v", all)
 	}
-	for _, bad := range []api.RequestFilter{{Node: "nobody"}, {Classes: []string{"fast"}}} {
+	for _, bad := range []console.RequestFilter{{Node: "nobody"}, {Classes: []string{"fast"}}} {
 		if _, err := g.ClusterRequests(ctx, bad); err == nil {
 			t.Errorf("%+v was accepted", bad)
 		}
@@ -269,7 +269,7 @@ func TestClusterRequestsOf256Nodes(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	all, err := g.ClusterRequests(ctx, api.RequestFilter{Limit: 50})
+	all, err := g.ClusterRequests(ctx, console.RequestFilter{Limit: 50})
 	if err != nil || all.Answered != 256 || len(all.Batches) != 50 || !all.Truncated {
 		t.Fatalf("%d nodes, %d batches, truncated %t, %v", all.Answered, len(all.Batches), all.Truncated, err)
 	}

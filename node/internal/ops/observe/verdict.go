@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/health"
 )
 
 // verdicts are in the order of the values of kai_health_verdict.
-var verdicts = []string{api.Healthy, api.Degraded, api.Unavailable}
+var verdicts = []string{console.Healthy, console.Degraded, console.Unavailable}
 
 // maxNamed bounds the names in a finding's label, which would otherwise change with each node of a large cluster.
 const maxNamed = 3

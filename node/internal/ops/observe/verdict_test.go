@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/ops/health"
 )
 
@@ -40,12 +40,12 @@ func TestVerdictAndFindingsBecomeMetrics(t *testing.T) {
 		t.Errorf("without an assessment:\n%s", got)
 	}
 	got := verdictSamples(t, &health.Observation{
-		Nodes: []api.Node{{ID: "a", Name: "kai-2"}, {ID: "b", Name: "kai-1"}, {ID: "c"}, {ID: "d", Name: "kai-4"}},
-		Health: api.Health{At: time.Unix(600, 0), Verdict: api.Degraded, Findings: []api.Finding{
-			{ID: "node_down", Severity: api.SeverityError, Nodes: []string{"d", "c", "b", "a"}},
-			{ID: "settings_differ", Severity: api.SeverityWarning, Nodes: []string{"a"}},
-			{ID: "settings_differ", Severity: api.SeverityWarning, Nodes: []string{"a", "b"}},
-			{ID: "no_backups", Severity: api.SeverityWarning},
+		Nodes: []console.Node{{ID: "a", Name: "kai-2"}, {ID: "b", Name: "kai-1"}, {ID: "c"}, {ID: "d", Name: "kai-4"}},
+		Health: console.Health{At: time.Unix(600, 0), Verdict: console.Degraded, Findings: []console.Finding{
+			{ID: "node_down", Severity: console.SeverityError, Nodes: []string{"d", "c", "b", "a"}},
+			{ID: "settings_differ", Severity: console.SeverityWarning, Nodes: []string{"a"}},
+			{ID: "settings_differ", Severity: console.SeverityWarning, Nodes: []string{"a", "b"}},
+			{ID: "no_backups", Severity: console.SeverityWarning},
 		}},
 	})
 	const want = `kai_health_finding finding="no_backups" nodes="" severity="warning" 1

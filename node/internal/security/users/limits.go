@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/base/amount"
-	"kai/node/internal/contract/api"
 )
 
 const limitForms = `write "limit USER connections 100", "limit USER requests 5000" (per second), ` +
@@ -117,10 +117,10 @@ func (u *User) Full() bool {
 }
 
 // Usage returns the account of every user, sorted by name.
-func (t *Table) Usage() (all []api.UserUsage) {
+func (t *Table) Usage() (all []console.UserUsage) {
 	for _, u := range t.All() {
 		a := u.Account
-		usage := api.UserUsage{
+		usage := console.UserUsage{
 			Name: printable(u.Name), Limits: u.Limits, Connections: a.connections.count(), Requests: a.Requests.Load(),
 			ReceivedBytes: a.ReceivedBytes.Load(), SentBytes: a.SentBytes.Load(),
 		}
@@ -130,7 +130,8 @@ func (t *Table) Usage() (all []api.UserUsage) {
 		a.mu.Lock()
 		for _, cause := range slices.Sorted(maps.Keys(a.refusals)) {
 			r := a.refusals[cause]
-			usage.Refusals = append(usage.Refusals, api.UserRefusals{Cause: cause, Count: r.count, Latest: r.latest})
+			usage.Refusals = append(usage.Refusals,
+				console.UserRefusals{Cause: cause, Count: r.count, Latest: r.latest})
 		}
 		a.mu.Unlock()
 		all = append(all, usage)

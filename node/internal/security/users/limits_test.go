@@ -5,13 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 func TestLimitRules(t *testing.T) {
 	const rules = "limit app connections 10\n\tlimit  app\trequests 500 \r\nlimit app storage 1.5 GiB\n"
 	table := mustParse(t, rules+twoUsers+"limit:app\nlimit reporting storage 2MB")
-	for name, want := range map[string]api.UserLimits{
+	for name, want := range map[string]console.UserLimits{
 		"app":       {Connections: 10, RequestsPerSecond: 500, StoredBytes: 3 << 29},
 		"reporting": {StoredBytes: 2_000_000}, "limit": {},
 	} {

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/security/secure"
 )
 
@@ -37,7 +37,7 @@ type User struct {
 	ReadOnly bool
 	// Reads overrides KAI_READS unless it is empty.
 	Reads  string
-	Limits api.UserLimits
+	Limits console.UserLimits
 	// MaxExpiry, unless 0, is the longest life that the user may give a value.
 	MaxExpiry time.Duration
 	// Rate is nil without a limit of requests. It holds up to one second's worth.
@@ -126,7 +126,7 @@ func (t *Table) computeDigest() secure.Digest {
 		if u.onError != "" {
 			facts = append(facts, fmt.Sprintf("errors %s %s", u.Name, u.onError))
 		}
-		if u.Limits != (api.UserLimits{}) {
+		if u.Limits != (console.UserLimits{}) {
 			facts = append(facts, fmt.Sprintf("limits %s %d", u.Name, u.Limits))
 		}
 		if u.MaxExpiry != 0 {

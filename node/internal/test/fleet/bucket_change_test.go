@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 	"kai/node/internal/host/config"
 	"kai/node/internal/test/fleet/simbucket"
 )
@@ -44,13 +44,13 @@ func refreshOntoANewBucket() (func(*Plan), func(*episode) error) {
 		mistyped := e.launch(1, 0)[0]
 		during(&mistyped.outages.down)
 		e.sleep(time.Minute)
-		if s := mistyped.running().Lifecycle.Settled(e.ctx); s.Reason != api.UnsettledCannotJoin {
+		if s := mistyped.running().Lifecycle.Settled(e.ctx); s.Reason != console.UnsettledCannotJoin {
 			return fmt.Errorf("%w: %+v", errJoinedWithoutBackups, s)
 		}
 		suffix = ""
 		corrected := e.launch(1, 0)[0]
 		grant := during(&corrected.outages.down) // as with wrong credentials
-		err := e.settlesWith(corrected, api.UnsettledBucket)
+		err := e.settlesWith(corrected, console.UnsettledBucket)
 		grant()
 		if err := errors.Join(err, e.settlesWith(corrected, "")); err != nil {
 			return err
@@ -69,7 +69,7 @@ func refreshOntoANewBucket() (func(*Plan), func(*episode) error) {
 		repair := during(&moved.outages.down) // its permissions arrive late
 		e.sleep(time.Minute)
 		repair()
-		if err := e.settlesWith(moved, api.UnsettledBucket); err != nil {
+		if err := e.settlesWith(moved, console.UnsettledBucket); err != nil {
 			return err
 		}
 		err = e.operator().Client(at(moved.ip, adminPort)).Register(e.ctx, clusterName)

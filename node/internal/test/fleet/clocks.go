@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/ring"
@@ -242,7 +242,7 @@ func (e *episode) checkRestore(m mark, allowed refusals) error {
 		Client: adminClients(e.outside(4)),
 	}
 	o := backupctl.RestoreOptions{Time: &m.at, Key: markKey}
-	o.Mode = api.RestoreOverwrite
+	o.Mode = console.RestoreOverwrite
 	plan, err := operator.PlanRestore(e.ctx, o)
 	says := func(text string) bool { return err != nil && strings.Contains(err.Error(), text) }
 	if e.excuses(ambiguousRestore, allowed.ambiguous && says("are ambiguous")) ||

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/member"
 	"kai/node/internal/test/mutant"
@@ -179,7 +179,7 @@ func restoreAhead(e *episode) error {
 		return err
 	}
 	o := backupctl.RestoreOptions{Snapshot: create.Name, Key: markKey}
-	o.Mode = api.RestoreOverwrite
+	o.Mode = console.RestoreOverwrite
 	plan, err := operator.PlanRestore(e.ctx, o)
 	if err != nil {
 		return err

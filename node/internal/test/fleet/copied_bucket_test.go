@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/test/fleet/history"
 )
 
@@ -132,7 +132,7 @@ func (b *bucketMove) awaitBackups() error {
 
 func (b *bucketMove) refusesRestore(inGap time.Time) error {
 	operator, o := b.operator(), backupctl.RestoreOptions{Time: &inGap, Key: keyName(0)}
-	operator.Admin, o.Mode = at(b.all()[0].ip, adminPort), api.RestoreOverwrite
+	operator.Admin, o.Mode = at(b.all()[0].ip, adminPort), console.RestoreOverwrite
 	plan, err := operator.PlanRestore(b.ctx, o)
 	if err == nil {
 		plan.Close()

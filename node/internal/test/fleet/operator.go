@@ -10,7 +10,6 @@ import (
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/internal/test/fleet/simnet"
 )
@@ -134,7 +133,7 @@ var restoreAdvice = regexp.MustCompile(`from snapshot (\S+); if that is intact a
 
 func (f *fleet) restorePartition(operator backupctl.Controller, snapshot string, partition int) error {
 	o := backupctl.RestoreOptions{Snapshot: snapshot, Partition: &partition, Older: true}
-	o.Mode = api.RestoreMerge
+	o.Mode = console.RestoreMerge
 	plan, err := operator.PlanRestore(f.ctx, o)
 	if err == nil {
 		defer plan.Close()

@@ -13,7 +13,6 @@ import (
 	"kai/node/console"
 	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/limits"
-	"kai/node/internal/contract/api"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/lifecycle"
@@ -265,7 +264,7 @@ func (f *fleet) tune(options any) {
 // unprotected implements console.SecurityReporter.
 type unprotected struct{}
 
-func (unprotected) Security() (none api.Security) { return none }
+func (unprotected) Security() (none console.Security) { return none }
 
 // openBucket implements member.Bucket.
 type openBucket struct{ bucket *backup.Bucket }

@@ -6,16 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/contract/api"
+	"kai/node/console"
 )
 
 var errSettledEarly = errors.New("the cluster has settled although it cannot spare a node")
 
-func (e *episode) verdict(m *machine) api.Settlement {
+func (e *episode) verdict(m *machine) console.Settlement {
 	if p := m.running(); p != nil {
 		return p.Admin.Settled(e.ctx)
 	}
-	return api.Settlement{Message: m.name + " is not running"}
+	return console.Settlement{Message: m.name + " is not running"}
 }
 
 func (e *episode) awaitSettled(m *machine) error {
@@ -31,7 +31,7 @@ func disturbAPeer(fault func(*episode, *machine) (heal func())) func(*episode) e
 		}
 		heal := fault(e, m[1])
 		e.sleep(10 * time.Millisecond)
-		if v := e.verdict(m[0]); v.Reason != api.UnsettledReplicas {
+		if v := e.verdict(m[0]); v.Reason != console.UnsettledReplicas {
 			return fmt.Errorf("%w: %+v", errSettledEarly, v)
 		}
 		heal()
@@ -63,7 +63,7 @@ func TestSettledClusterSparesAnyNode(t *testing.T) {
 		for _, old := range e.all() {
 			old.lose()
 			m := e.launch(1, 0)[0]
-			if e.sleep(25 * time.Second); e.verdict(m).Reason != api.UnsettledReceiving {
+			if e.sleep(25 * time.Second); e.verdict(m).Reason != console.UnsettledReceiving {
 				return fmt.Errorf("the replacement's verdict is %+v", e.verdict(m))
 			}
 			if err := e.awaitSettled(m); err != nil {

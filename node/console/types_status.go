@@ -1,6 +1,4 @@
-// Package api declares the objects that the admin port serves as JSON. The parts of a node fill them in, and package
-// console serves them and aliases the released ones. Fields are added, never renamed or removed.
-package api
+package console
 
 import "time"
 

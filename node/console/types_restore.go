@@ -1,4 +1,4 @@
-package api
+package console
 
 // RestoreMode decides which of the cluster's records a restore replaces.
 type RestoreMode string

@@ -1,4 +1,4 @@
-package api
+package console
 
 // Settlement is what /settledz answers when JSON is asked for: whether a group may take another node away.
 type Settlement struct {

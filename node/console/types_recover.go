@@ -1,4 +1,4 @@
-package api
+package console
 
 // Recovery is the partitions that have lost their quorum.
 type Recovery struct {
