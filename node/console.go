@@ -20,10 +20,10 @@ func (n *node) newConsole(l net.Listener) *console.Server {
 
 func (n *node) consoleSource() admin.Source {
 	s := admin.Source{
-		Admin: n.Admin, Drainer: n.Drain, Sealer: n.Seal, SelectiveRestorer: n.Restorer(), Tracer: n.tracer,
+		Admin: n.Admin, Drainer: n.Drain, Sealer: n.Seal, Restorer: n.Restorer(), Tracer: n.tracer,
 		KeyInspector: n.newInspector(), BackupManager: n.backups, NodeDrainer: drain.NewRemote(n.Drain, n.Queries),
 		ClusterTracer:  observe.NewRequestGatherer(n.tracer, n.Queries, n.membership.View),
-		MetricsHandler: n.metrics.Handler(), SecurityReporter: securityReporter(n.security),
+		MetricsHandler: n.metrics.Handler(), Protection: n.security,
 		Overview: n.monitor, Registrar: n.Member,
 	}
 	for _, setting := range n.cfg.Settings() {

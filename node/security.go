@@ -119,8 +119,3 @@ func (n *node) reportCredentials(r *health.Report) {
 			health.CredentialWarning{Setting: w.Variable, Problem: w.Problem, Fix: w.Fix})
 	}
 }
-
-// securityReporter implements console.SecurityReporter.
-type securityReporter func() console.Security
-
-func (f securityReporter) Security() console.Security { return f() }

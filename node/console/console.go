@@ -13,24 +13,6 @@ import (
 	"time"
 )
 
-// Source is what the console shows. Its methods are called concurrently and never wait for the disk. While partitions
-// move, Status waits up to a second for other nodes' progress reports.
-type Source interface {
-	// Status may leave Ready and Reasons empty.
-	Status() Status
-	// Ready says whether the node may take traffic, and if not, why; one short sentence a reason. Reasons of a node that is ready are what it cannot do all the same.
-	Ready() (ready bool, reasons []string)
-	// Settings are the settings in effect, secrets masked.
-	Settings() []Setting
-	// Metrics answers requests for /metrics, in the format they ask for.
-	Metrics() http.Handler
-}
-
-// SecurityReporter is a Source that fills Status.Security.
-type SecurityReporter interface {
-	Security() Security
-}
-
 // Options configures a Server. Listener, Source and Logger are required.
 type Options struct {
 	// Listener takes connections; Run closes it.

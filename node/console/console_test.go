@@ -15,12 +15,15 @@ import (
 	"time"
 )
 
+// fake answers the routes that describe a node. Tests of other routes embed it and add their methods.
 type fake struct {
+	Source
 	status  Status
 	reasons []string
 }
 
 func (f *fake) Status() Status          { return f.status }
+func (f *fake) Security() Security      { return Security{} }
 func (f *fake) Ready() (bool, []string) { return len(f.reasons) == 0, f.reasons }
 func (f *fake) Settings() []Setting {
 	return []Setting{{Name: "KAI_ZONE", Value: "a", Source: "env", Meaning: "failure domain"}}
@@ -117,7 +120,7 @@ func TestRunAndClient(t *testing.T) {
 	client := Client{Addr: addr}
 	got, err := client.Status(t.Context())
 	want := example()
-	want.Reasons = source.reasons
+	want.Reasons, want.Security = source.reasons, &Security{}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -49,9 +49,9 @@ func newGuard(table []route, o Options) *guard {
 	}}
 	g.refusals = &refusalLog{log: log}
 	for _, r := range table {
-		if h := r.handler(o.Source); h != nil && r.hasValidRole() {
+		if r.hasValidRole() {
 			g.routes[r.pattern()] = r
-			g.mux.Handle(r.pattern(), h)
+			g.mux.Handle(r.pattern(), r.handler(o.Source))
 		}
 	}
 	return g

@@ -367,7 +367,7 @@ type sink struct{ fake }
 
 func (*sink) MaxRecord() int { return 1 << 20 }
 
-func (*sink) Restore(_ context.Context, _ bool, next func() (key, enc []byte, err error)) (_ Restoration, err error) {
+func (*sink) Restore(_ context.Context, _ RestoreOptions, next recordReader) (_ Restoration, err error) {
 	for err == nil {
 		_, _, err = next()
 	}

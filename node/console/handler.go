@@ -21,9 +21,7 @@ func readyHandler(source Source) http.HandlerFunc {
 func statusOf(source Source) Status {
 	status := source.Status()
 	status.Ready, status.Reasons = source.Ready()
-	if reporter, ok := source.(SecurityReporter); ok {
-		status.Security = new(reporter.Security())
-	}
+	status.Security = new(source.Security())
 	return status
 }
 
@@ -80,7 +78,7 @@ func badRequest(err error) error { return withStatus(http.StatusBadRequest, err)
 
 // jsonHandler answers with the result of serve. An error without a status gets 409: the request is valid, but the node
 // cannot serve it in its present state.
-func jsonHandler[S, T any](source S, serve func(S, *http.Request) (T, error)) http.HandlerFunc {
+func jsonHandler[T any](source Source, serve func(Source, *http.Request) (T, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		result, err := serve(source, r)
 		if e, ok := errors.AsType[statusError](err); ok {

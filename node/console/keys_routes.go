@@ -11,16 +11,9 @@ import (
 	"strings"
 )
 
-// KeyInspector is a Source that answers questions about keys. Its methods change no record. An error means that the
-// node cannot answer yet.
-type KeyInspector interface {
-	InspectKey(ctx context.Context, key []byte) (KeyInspection, error)
-	TopKeys(ctx context.Context, limit int) (TopKeys, error)
-}
-
 const maxKeyBytes = 250
 
-func serveInspectKey(source KeyInspector, r *http.Request) (KeyInspection, error) {
+func serveInspectKey(source Source, r *http.Request) (KeyInspection, error) {
 	key, err := keyParameter(r.URL.RawQuery)
 	if err != nil {
 		return KeyInspection{}, badRequest(err)
@@ -50,7 +43,7 @@ func keyParameter(rawQuery string) (key []byte, err error) {
 	return key, nil
 }
 
-func serveTopKeys(source KeyInspector, r *http.Request) (TopKeys, error) {
+func serveTopKeys(source Source, r *http.Request) (TopKeys, error) {
 	limit, err := parseLimit(r.URL.Query().Get("limit"), DefaultTopKeys, MaxTopKeys)
 	if err != nil {
 		return TopKeys{}, err

@@ -24,7 +24,10 @@ func TestNameKeyIsSafeToPrint(t *testing.T) {
 }
 
 // callLog records what the handlers ask of it.
-type callLog struct{ call string }
+type callLog struct {
+	Source
+	call string
+}
 
 func (l *callLog) InspectKey(_ context.Context, key []byte) (KeyInspection, error) {
 	l.call = "inspect " + string(key)
@@ -43,8 +46,8 @@ func (l *callLog) DrainNode(_ context.Context, node string, on, shrink bool) (Dr
 
 func TestKeyAndDrainParameters(t *testing.T) {
 	var l callLog
-	inspect, top := jsonHandler[KeyInspector](&l, serveInspectKey), jsonHandler[KeyInspector](&l, serveTopKeys)
-	drain := jsonHandler[NodeDrainer](&l, serveDrainNode)
+	inspect, top := jsonHandler(&l, serveInspectKey), jsonHandler(&l, serveTopKeys)
+	drain := jsonHandler(&l, serveDrainNode)
 	for _, tc := range []struct {
 		handler     http.HandlerFunc
 		query, want string // an empty want stands for a refusal

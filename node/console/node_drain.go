@@ -1,20 +1,13 @@
 package console
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
 )
 
-// NodeDrainer is a Source that can start or cancel the drain of any node of its cluster.
-type NodeDrainer interface {
-	// DrainNode is Operator.SetDrain on the node with the given ID.
-	DrainNode(ctx context.Context, node string, on, shrink bool) (Drain, error)
-}
-
-func serveDrainNode(source NodeDrainer, r *http.Request) (Drain, error) {
+func serveDrainNode(source Source, r *http.Request) (Drain, error) {
 	node := r.FormValue("node")
 	if node == "" || r.FormValue("confirm") != node {
 		return Drain{}, badRequest(errors.New("set both node and confirm to the full ID of the node"))

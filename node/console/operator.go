@@ -7,25 +7,7 @@ import (
 	"strings"
 )
 
-// Operator is a Source that can do more: then the console answers
-//
-//	GET  /api/ring   Ring
-//	GET  /api/plan   Plan; without=NODE (any number), with=3, zone=Z (any number), weight=2
-//	GET  /api/drain  Drain
-//	POST /api/drain  Drain, after it was asked for; node=ID refuses if this is another node, undo=true takes it back, shrink=true: be it that partitions have fewer replicas then
-//
-// A POST needs the header ActionHeader, and the admin token if the node has tokens.
-type Operator interface {
-	// Ring and Drain answer from memory, but Ring may wait a moment for what other nodes tell.
-	Ring() Ring
-	Drain() Drain
-	// Plan refuses what it does not understand.
-	Plan(PlanQuery) (Plan, error)
-	// SetDrain asks for a drain, or takes it back; an error says why not. With shrink too few others for as many replicas are no reason: they hold fewer then.
-	SetDrain(on, shrink bool) error
-}
-
-func servePlan(op Operator, r *http.Request) (Plan, error) {
+func servePlan(op Source, r *http.Request) (Plan, error) {
 	q, err := planQuery(r)
 	if err != nil {
 		return Plan{}, badRequest(err)
@@ -34,7 +16,7 @@ func servePlan(op Operator, r *http.Request) (Plan, error) {
 	return plan, badRequest(err)
 }
 
-func serveDrain(op Operator, r *http.Request) (Drain, error) {
+func serveDrain(op Source, r *http.Request) (Drain, error) {
 	if want := r.FormValue("node"); want != "" && want != op.Drain().NodeID {
 		return Drain{}, errors.New("this is node " + op.Drain().NodeID + ", not " + want +
 			": run kai drain on that node's machine, or make its KAI_ADMIN_LISTEN reachable from here")

@@ -153,9 +153,4 @@ func TestPagesCannotAct(t *testing.T) {
 	if h.ServeHTTP(httptest.NewRecorder(), r); !o.drain.Asked {
 		t.Error("the command cannot act either")
 	}
-	// A Source that is no Operator has none of it.
-	w := httptest.NewRecorder()
-	if Handler(&fake{}).ServeHTTP(w, r); w.Code != 405 && w.Code != 404 {
-		t.Error(w.Code)
-	}
 }

@@ -8,21 +8,9 @@ import (
 	"strconv"
 )
 
-// Overview is a Source that describes the whole cluster. Its methods may wait up to two seconds for other nodes, and
-// their results may be a few seconds old. Callers must not modify them.
-type Overview interface {
-	Health() Health
-	Nodes() Nodes
-	// History returns the steps that end after the Unix time since, for one node or, with "", for the cluster. It
-	// fails for an unknown node.
-	History(node string, since int64) (History, error)
-	Events(limit int) Events
-	Ownership() Ownership
-}
-
 const defaultEvents = 100
 
-func serveHistory(o Overview, r *http.Request) (History, error) {
+func serveHistory(o Source, r *http.Request) (History, error) {
 	since, err := strconv.ParseInt(cmp.Or(r.URL.Query().Get("since"), "0"), 10, 64)
 	if err != nil {
 		return History{}, badRequest(errors.New("since must be a time in Unix seconds"))
@@ -31,7 +19,7 @@ func serveHistory(o Overview, r *http.Request) (History, error) {
 	return history, withStatus(http.StatusNotFound, err)
 }
 
-func serveEvents(o Overview, r *http.Request) (Events, error) {
+func serveEvents(o Source, r *http.Request) (Events, error) {
 	limit, err := parseLimit(r.URL.Query().Get("limit"), defaultEvents, MaxEvents)
 	if err != nil {
 		return Events{}, err

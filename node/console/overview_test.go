@@ -10,7 +10,7 @@ import (
 )
 
 // echoOverview returns its arguments in NodeID.
-type echoOverview struct{ Overview }
+type echoOverview struct{ Source }
 
 func (echoOverview) History(node string, since int64) (History, error) {
 	if node == "unknown" {
@@ -22,8 +22,8 @@ func (echoOverview) History(node string, since int64) (History, error) {
 func (echoOverview) Events(limit int) Events { return Events{NodeID: fmt.Sprint("limit ", limit)} }
 
 func TestOverviewParameters(t *testing.T) {
-	history := jsonHandler[Overview](echoOverview{}, serveHistory)
-	events := jsonHandler[Overview](echoOverview{}, serveEvents)
+	history := jsonHandler(echoOverview{}, serveHistory)
+	events := jsonHandler(echoOverview{}, serveEvents)
 	for _, c := range []struct {
 		handler http.HandlerFunc
 		query   string

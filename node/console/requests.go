@@ -8,14 +8,7 @@ import (
 	"strconv"
 )
 
-// Tracer is a Source that knows of requests.
-type Tracer interface {
-	// Requests returns at most limit requests of a class, one for each batch: those of clients, newest first, and then
-	// internal ones. An error says that there is no such class, or that none are recorded.
-	Requests(class string, limit int) ([]Request, error)
-}
-
-func serveRequests(source Tracer, r *http.Request) ([]Request, error) {
+func serveRequests(source Source, r *http.Request) ([]Request, error) {
 	limit, err := parseLimit(r.FormValue("limit"), 20, MaxRequests)
 	if err != nil { // this route's wording differs from that of the others
 		return nil, badRequest(fmt.Errorf("limit is not a number from 1 to %d", MaxRequests))

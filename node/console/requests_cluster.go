@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,13 +11,7 @@ const (
 	maxBatches     = 200
 )
 
-// ClusterTracer is a Source that collects the recorded requests of all nodes.
-type ClusterTracer interface {
-	// ClusterRequests fails only if the filter names an unknown class or node.
-	ClusterRequests(context.Context, RequestFilter) (ClusterRequests, error)
-}
-
-func serveClusterRequests(source ClusterTracer, r *http.Request) (ClusterRequests, error) {
+func serveClusterRequests(source Source, r *http.Request) (ClusterRequests, error) {
 	limit, err := parseLimit(r.FormValue("limit"), defaultBatches, maxBatches)
 	if err != nil {
 		return ClusterRequests{}, err

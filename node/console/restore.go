@@ -14,32 +14,8 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// Restorer is a Source that restores snapshot records. It adds a route that is guarded like those of an Operator:
-//
-//	POST /api/restore   Restoration; overwrite=true also replaces newer records
-//
-// The body is a sequence of records: key length (2 bytes, little endian), encoding length (4), key, encoding.
-type Restorer interface {
-	// MaxRecord is the size in bytes of the largest encoded record that Restore accepts.
-	MaxRecord() int
-	// Restore writes the records that next returns until io.EOF, and owns their slices. Newer records stay unless
-	// overwrite is set. After an error some records may have been written; the request can safely be repeated.
-	Restore(ctx context.Context, overwrite bool, next func() (key, enc []byte, err error)) (Restoration, error)
-}
-
-// SelectiveRestorer is a Source that supports every RestoreMode, and dry runs. It adds
-//
-//	POST /api/restore/missing             Restoration
-//	POST /api/restore/dry-run?mode=MODE   the Restoration that a restore would return
-//
-// These are separate routes because older nodes ignore unknown parameters, and would run an ordinary restore.
-type SelectiveRestorer interface {
-	Restorer
-	// RestoreWith is Restore with options.
-	RestoreWith(ctx context.Context, o RestoreOptions, next func() (key, enc []byte, err error)) (Restoration, error)
-}
-
-// AppendRecord appends a record to the body of a restore request.
+// AppendRecord appends a record to the body of a restore request: the lengths of the key (2 bytes) and of the encoding
+// (4 bytes), both little-endian, then the key and the encoding.
 func AppendRecord(b, key, enc []byte) []byte {
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(key)))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(enc)))
@@ -72,19 +48,23 @@ const (
 
 type recordReader = func() (key, enc []byte, err error)
 
-func restoreHandler(to Restorer) http.HandlerFunc {
+func restoreHandler(to Source) http.HandlerFunc {
 	return recordsHandler(to, func(r *http.Request, next recordReader) (Restoration, error) {
-		return to.Restore(r.Context(), r.URL.Query().Get("overwrite") == "true", next)
+		mode := RestoreMerge
+		if r.URL.Query().Get("overwrite") == "true" {
+			mode = RestoreOverwrite
+		}
+		return to.Restore(r.Context(), RestoreOptions{Mode: mode}, next)
 	})
 }
 
-func restoreMissingHandler(to SelectiveRestorer) http.HandlerFunc {
+func restoreMissingHandler(to Source) http.HandlerFunc {
 	return recordsHandler(to, func(r *http.Request, next recordReader) (Restoration, error) {
-		return to.RestoreWith(r.Context(), RestoreOptions{Mode: RestoreMissing}, next)
+		return to.Restore(r.Context(), RestoreOptions{Mode: RestoreMissing}, next)
 	})
 }
 
-func restoreDryRunHandler(to SelectiveRestorer) http.HandlerFunc {
+func restoreDryRunHandler(to Source) http.HandlerFunc {
 	return recordsHandler(to, func(r *http.Request, next recordReader) (Restoration, error) {
 		mode := RestoreMode(r.URL.Query().Get("mode"))
 		switch mode {
@@ -94,7 +74,7 @@ func restoreDryRunHandler(to SelectiveRestorer) http.HandlerFunc {
 		default:
 			return Restoration{}, fmt.Errorf("unknown mode %q: must be merge, missing or overwrite", mode)
 		}
-		return to.RestoreWith(r.Context(), RestoreOptions{Mode: mode, DryRun: true}, next)
+		return to.Restore(r.Context(), RestoreOptions{Mode: mode, DryRun: true}, next)
 	})
 }
 

@@ -20,8 +20,8 @@ type vault struct {
 
 func (*vault) MaxRecord() int { return 1000 }
 
-func (v *vault) Restore(_ context.Context, overwrite bool, next func() (key, enc []byte, err error)) (done Restoration, err error) {
-	v.overwrite = overwrite
+func (v *vault) Restore(_ context.Context, o RestoreOptions, next recordReader) (done Restoration, err error) {
+	v.overwrite = o.Mode == RestoreOverwrite
 	for {
 		key, enc, err := next()
 		if errors.Is(err, io.EOF) {

@@ -9,9 +9,8 @@ import (
 type route struct {
 	method, path string
 	role         role
-	// handler returns nil if the source does not support the route.
-	handler func(Source) http.HandlerFunc
-	doc     string
+	handler      func(Source) http.HandlerFunc
+	doc          string
 }
 
 // routes lists every endpoint. Handlers do not check credentials, origins or body sizes: the guard has done so.
@@ -22,21 +21,21 @@ var routes = []route{
 	{"GET", "/readyz", roleOpen, readyHandler,
 		"200 if the node can take traffic, otherwise 503. `Readiness` if JSON is accepted. " +
 			"Only a caller with the role read gets the reasons."},
-	{"GET", "/settledz", roleOpen, needs(settledHandler),
+	{"GET", "/settledz", roleOpen, settledHandler,
 		"200 if a group [may take another node away](lifecycle.md#settled), otherwise 503. `Settlement` if JSON is " +
 			"accepted. Only a caller with the role read gets the message."},
 	{"GET", "/metrics", roleMetrics, func(s Source) http.HandlerFunc { return s.Metrics().ServeHTTP },
 		"[Metrics](metrics.md) in the Prometheus or OpenMetrics format."},
 	{"GET", "/api/session", roleRead, fixed(serveSession), "`Session`: the caller's role and what it may do."},
 	{"GET", "/api/status", roleRead, query(statusOf), "`Status`: the node's view of itself and the cluster."},
-	{"GET", "/api/health", roleRead, query(Overview.Health),
+	{"GET", "/api/health", roleRead, query(Source.Health),
 		"`Health`: the verdict on the cluster and its findings, as in `kai doctor`. Every verdict gets 200."},
-	{"GET", "/api/nodes", roleRead, query(Overview.Nodes),
+	{"GET", "/api/nodes", roleRead, query(Source.Nodes),
 		"`Nodes`: the state, resources and request rate of every node."},
 	{"GET", "/api/history", roleRead, call(serveHistory),
 		"`History`: the last hour's traffic of the cluster, or of `node=ID`. `since` (Unix time) omits older steps."},
 	{"GET", "/api/events", roleRead, call(serveEvents), "`Events`: recent changes. `limit` is 1 to 500 (100)."},
-	{"GET", "/api/ring/ownership", roleRead, query(Overview.Ownership),
+	{"GET", "/api/ring/ownership", roleRead, query(Source.Ownership),
 		"`Ownership`: the replicas and the state of every partition."},
 	{"GET", "/api/config", roleRead, query(Source.Settings), "A list of `Setting`, with secrets masked."},
 	{"GET", "/api/requests", roleRead, call(serveRequests),
@@ -45,10 +44,10 @@ var routes = []route{
 	{"GET", "/api/requests/cluster", roleRead, call(serveClusterRequests),
 		"`ClusterRequests`: the recorded batches of all nodes, or of `node`. `class` is a comma-separated list " +
 			"(all); `limit` is 1 to 200 (50)."},
-	{"GET", "/api/ring", roleRead, query(Operator.Ring), "`Ring`: ownership and rebalancing progress."},
+	{"GET", "/api/ring", roleRead, query(Source.Ring), "`Ring`: ownership and rebalancing progress."},
 	{"GET", "/api/plan", roleRead, call(servePlan),
 		"`Plan`: the moves that `without=NODE` or `with=COUNT` (with `zone` and `weight`) would cause."},
-	{"GET", "/api/drain", roleRead, query(Operator.Drain), "`Drain`: the progress of a drain."},
+	{"GET", "/api/drain", roleRead, query(Source.Drain), "`Drain`: the progress of a drain."},
 	{"POST", "/api/drain", roleAdmin, call(serveDrain),
 		"Starts a drain and returns `Drain`. `undo=true` cancels it, `shrink=true` allows fewer replicas, " +
 			"and `node=ID` makes any other node refuse."},
@@ -65,20 +64,20 @@ var routes = []route{
 			"`confirm` must be the cluster name."},
 	{"POST", "/api/backups/register", roleAdmin, call(serveRegister),
 		"Makes the cluster use the node's bucket although that lacks its records. `confirm` must be the cluster name."},
-	{"GET", "/api/recover", roleRead, query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
+	{"GET", "/api/recover", roleRead, query(Source.Lost), "`Recovery`: the partitions that have lost their quorum."},
 	{"POST", "/api/recover", roleAdmin, call(serveRecover),
 		"Recovers those partitions and returns `Recovery`. `confirm` must be the cluster name."},
 	{"POST", "/api/recover/without-bucket", roleAdmin, call(serveWithoutBucket),
 		"Lets a node serve that waits for its bucket, and returns `Recovery`. `confirm` must be the cluster name."},
 	{"POST", "/api/seal", roleAdmin, call(serveSeal),
 		"Sets `state` (open, quiet, sealed or ended) and returns `Sealing`. `cluster` must be the cluster ID."},
-	{"POST", "/api/settle", roleAdmin, needs(settleHandler),
+	{"POST", "/api/settle", roleAdmin, settleHandler,
 		"Returns `Sealing` once a quiet node's replicas match its peers'. `cluster` must be the cluster ID."},
-	{"POST", "/api/restore", roleAdmin, needs(restoreHandler),
+	{"POST", "/api/restore", roleAdmin, restoreHandler,
 		"Merges the records in the body and returns `Restoration`. `overwrite=true` also replaces newer records."},
-	{"POST", "/api/restore/missing", roleAdmin, needs(restoreMissingHandler),
+	{"POST", "/api/restore/missing", roleAdmin, restoreMissingHandler,
 		"Restores only deleted and absent keys, and returns `Restoration`."},
-	{"POST", "/api/restore/dry-run", roleAdmin, needs(restoreDryRunHandler),
+	{"POST", "/api/restore/dry-run", roleAdmin, restoreDryRunHandler,
 		"Returns the `Restoration` for `mode` (merge, missing or overwrite) without writing."},
 	{"GET", "/debug/pprof/", roleAdmin, fixed(pprof.Index), "Go's runtime profiles."},
 	{"GET", "/debug/pprof/cmdline", roleAdmin, fixed(pprof.Cmdline), "The command line."},
@@ -87,25 +86,8 @@ var routes = []route{
 	{"GET", "/debug/pprof/trace", roleAdmin, fixed(pprof.Trace), "An execution trace."},
 }
 
-// FullSource supports every route of release 0.4.0. A node asserts it at compile time, so a changed signature cannot
-// drop a route. It cannot grow, because other programs may implement it.
-type FullSource interface {
-	Source
-	SecurityReporter
-	Tracer
-	Overview
-	ClusterTracer
-	Operator
-	NodeDrainer
-	KeyInspector
-	BackupManager
-	Recoverer
-	Sealer
-	SelectiveRestorer
-}
-
 // Handler serves the admin port from source, without tokens or an audit log, so other machines get only probes and
-// metrics. Routes whose interface source lacks (see FullSource) are left out.
+// metrics.
 func Handler(source Source) http.Handler {
 	return withHeaders(newGuard(routes, Options{Source: source}))
 }
@@ -115,22 +97,12 @@ func fixed(h http.HandlerFunc) func(Source) http.HandlerFunc {
 	return func(Source) http.HandlerFunc { return h }
 }
 
-// needs is for routes that exist only if the source implements S.
-func needs[S any](handler func(S) http.HandlerFunc) func(Source) http.HandlerFunc {
-	return func(source Source) http.HandlerFunc {
-		if s, ok := source.(S); ok {
-			return handler(s)
-		}
-		return nil
-	}
-}
-
 // call is for routes that return the result of serve as JSON, or its error as a Refusal.
-func call[S, T any](serve func(S, *http.Request) (T, error)) func(Source) http.HandlerFunc {
-	return needs(func(s S) http.HandlerFunc { return jsonHandler(s, serve) })
+func call[T any](serve func(Source, *http.Request) (T, error)) func(Source) http.HandlerFunc {
+	return func(s Source) http.HandlerFunc { return jsonHandler(s, serve) }
 }
 
 // query is for routes that take no parameters and cannot fail.
-func query[S, T any](get func(S) T) func(Source) http.HandlerFunc {
-	return call(func(s S, _ *http.Request) (T, error) { return get(s), nil })
+func query[T any](get func(Source) T) func(Source) http.HandlerFunc {
+	return call(func(s Source, _ *http.Request) (T, error) { return get(s), nil })
 }

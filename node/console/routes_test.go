@@ -13,22 +13,13 @@ import (
 	"kai/node/internal/test/reference"
 )
 
-// untouchable supports every route and panics if a handler calls it.
-type untouchable struct {
-	FullSource
-	registrar
-	settler
-}
-
-func (untouchable) ServeWithoutBucket() Recovery { panic("a handler has called the source") }
+// untouchable panics if a handler calls it.
+type untouchable struct{ Source }
 
 func (untouchable) Metrics() http.Handler { return http.NotFoundHandler() }
 
-func TestEveryRouteIsServedAndChangesAreGuarded(t *testing.T) {
+func TestChangesAreGuarded(t *testing.T) {
 	for _, r := range routes {
-		if r.handler(untouchable{}) == nil {
-			t.Errorf("%s %s needs an interface that FullSource lacks", r.method, r.path)
-		}
 		if r.method == http.MethodGet {
 			continue
 		}

@@ -7,25 +7,14 @@ import (
 	"time"
 )
 
-// Sealer is a Source that can be sealed. It adds routes that are guarded like those of an Operator:
-//
-//	POST /api/seal?cluster=ID&state=STATE   Sealing, once the node is in that state
-//	POST /api/settle?cluster=ID             Sealing, once the quiet node's replicas match those of its peers
-type Sealer interface {
-	// Seal moves the node, which must belong to cluster, to state. An empty state only reports the current one.
-	Seal(ctx context.Context, cluster string, state SealState) (Sealing, error)
-	// Settle repairs the node's replicas until they match those of its peers.
-	Settle(ctx context.Context, cluster string) (Sealing, error)
-}
-
-func serveSeal(s Sealer, r *http.Request) (Sealing, error) {
+func serveSeal(s Source, r *http.Request) (Sealing, error) {
 	return s.Seal(r.Context(), r.URL.Query().Get("cluster"), SealState(r.URL.Query().Get("state")))
 }
 
 // settleTimeout bounds one Settle request, which can be repeated.
 const settleTimeout = 2 * time.Minute
 
-func settleHandler(s Sealer) http.HandlerFunc {
+func settleHandler(s Source) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		// If this is unsupported, the server's deadline applies.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(settleTimeout))

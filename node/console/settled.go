@@ -8,12 +8,7 @@ import (
 	"strings"
 )
 
-// settler is a Source that knows whether its cluster can spare a node.
-type settler interface {
-	Settled(context.Context) Settlement
-}
-
-func settledHandler(source settler) http.HandlerFunc {
+func settledHandler(source Source) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s := source.Settled(r.Context())
 		code, line := http.StatusOK, "settled\n"

@@ -86,7 +86,7 @@ func playRestoreMissing(seed uint64) error {
 		return key, record.Append(nil, key, &saved), nil
 	}
 	inc := c.nodes[0].current()
-	_, err := inc.Restorer().RestoreWith(inc.ctx, console.RestoreOptions{Mode: console.RestoreMissing}, next)
+	_, err := inc.Restorer().Restore(inc.ctx, console.RestoreOptions{Mode: console.RestoreMissing}, next)
 	must(err)
 	clients.Wait()
 	for k := 1; k < keys; k += 2 {

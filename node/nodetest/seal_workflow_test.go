@@ -17,6 +17,7 @@ import (
 	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/ops/admin"
 	"kai/node/ring"
 )
 
@@ -58,12 +59,13 @@ func newArchivedCluster(seed uint64, scrubPeriod time.Duration) *archivedCluster
 // adminClient returns a client that calls a node's handler directly. A node's admin address is its ID.
 func (a *archivedCluster) adminClient(addr string) console.Client {
 	inc := a.nodes[a.index[ring.NodeID(addr)]].current()
-	return console.Client{Addr: "localhost", HTTP: &http.Client{Transport: adminPort{inc.Seal, a.Cluster}}}
+	port := adminPort{admin.Source{Sealer: inc.Seal, Protection: unprotected}, a.Cluster}
+	return console.Client{Addr: "localhost", HTTP: &http.Client{Transport: port}}
 }
 
 // adminPort is a node's console.Source, and the transport to it.
 type adminPort struct {
-	console.Sealer
+	admin.Source
 	c *Cluster
 }
 
@@ -75,9 +77,10 @@ func (p adminPort) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func (adminPort) Ready() (bool, []string)     { return true, nil }
-func (adminPort) Settings() []console.Setting { return nil }
-func (adminPort) Metrics() http.Handler       { return http.NotFoundHandler() }
+func unprotected() (none console.Security) { return none }
+
+func (adminPort) Ready() (bool, []string) { return true, nil }
+func (adminPort) Metrics() http.Handler   { return http.NotFoundHandler() }
 
 func (p adminPort) Status() console.Status {
 	f := p.c.founding

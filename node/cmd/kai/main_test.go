@@ -149,9 +149,10 @@ type source struct {
 	ready   bool // in spite of them
 }
 
-func (s source) Status() console.Status  { return s.status }
-func (s source) Metrics() http.Handler   { return http.NotFoundHandler() }
-func (s source) Ready() (bool, []string) { return s.ready || len(s.reasons) == 0, s.reasons }
+func (s source) Status() console.Status            { return s.status }
+func (s source) Security() (none console.Security) { return none }
+func (s source) Metrics() http.Handler             { return http.NotFoundHandler() }
+func (s source) Ready() (bool, []string)           { return s.ready || len(s.reasons) == 0, s.reasons }
 
 func TestStatusAndHealthcheck(t *testing.T) {
 	s := source{reasons: []string{"waiting for 3 nodes, 2 are here"}, status: console.Status{

@@ -15,7 +15,7 @@ func TestAnUncheckedClockJudgesNoExpiry(t *testing.T) {
 		expiring.Expiry = 2
 		for _, mode := range modes {
 			o := console.RestoreOptions{Mode: mode}
-			_, err := f.a.restorer().RestoreWith(t.Context(), o, oneRecord("k", expiring))
+			_, err := f.a.restorer().Restore(t.Context(), o, oneRecord("k", expiring))
 			if err == nil || !strings.Contains(err.Error(), whyUnchecked) {
 				t.Errorf("a restore in mode %s has returned %v", mode, err)
 			}

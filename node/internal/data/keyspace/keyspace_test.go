@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/console"
 	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
@@ -166,6 +167,11 @@ func send(k *Keyspace, request message.Request) message.Status {
 
 var oldValue = record.Record{Version: 1, CAS: 1, Kind: record.Value, Value: []byte("old")}
 
+var (
+	merge     = console.RestoreOptions{Mode: console.RestoreMerge}
+	overwrite = console.RestoreOptions{Mode: console.RestoreOverwrite}
+)
+
 func oneRecord(key string, r record.Record) recordReader {
 	calls := 0
 	return func() ([]byte, []byte, error) {
@@ -192,7 +198,7 @@ func TestGateStopsEveryWriter(t *testing.T) {
 			if state == "ended" && !strings.Contains(results[1].Detail, "has ended") {
 				t.Errorf("get on an ended cluster: %+v", results[1])
 			}
-			if _, err := f.a.restorer().Restore(t.Context(), true, oneRecord("k", oldValue)); err != why {
+			if _, err := f.a.restorer().Restore(t.Context(), overwrite, oneRecord("k", oldValue)); err != why {
 				t.Errorf("%s: restore: %v", state, err)
 			}
 			if f.a.FlushAll(t.Context(), 0) == nil || f.a.FlushAll(t.Context(), time.Hour) == nil {

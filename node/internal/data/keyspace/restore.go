@@ -33,7 +33,7 @@ const (
 // recordReader returns the next record of a restore request, or io.EOF.
 type recordReader = func() (key, enc []byte, err error)
 
-// Restorer implements console.SelectiveRestorer.
+// Restorer implements console.Restorer.
 type Restorer struct {
 	Keys *Keyspace
 	// Open opens the sessions that write the records. A node passes that of admission control, which slows restores to
@@ -44,17 +44,8 @@ type Restorer struct {
 // MaxRecord implements console.Restorer.
 func (to Restorer) MaxRecord() int { return to.Keys.opts.MaxValueBytes + record.Overhead }
 
-// Restore implements console.Restorer.
-func (to Restorer) Restore(ctx context.Context, overwrite bool, next recordReader) (console.Restoration, error) {
-	opts := console.RestoreOptions{Mode: console.RestoreMerge}
-	if overwrite {
-		opts.Mode = console.RestoreOverwrite
-	}
-	return to.RestoreWith(ctx, opts, next)
-}
-
-// RestoreWith implements console.SelectiveRestorer. Each record is written by an ordinary consensus round.
-func (to Restorer) RestoreWith(
+// Restore implements console.Restorer. Each record is written by an ordinary consensus round.
+func (to Restorer) Restore(
 	ctx context.Context, opts console.RestoreOptions, next recordReader,
 ) (console.Restoration, error) {
 	k := to.Keys

@@ -38,7 +38,7 @@ func TestRestoreSendsSortedBoundedBatchesThroughAdmission(t *testing.T) {
 			f.a.opts.MaxValueBytes = size
 			to := Restorer{Keys: f.a, Open: func(session.Client) session.Session { return s }}
 			rec.Value = make([]byte, size)
-			got, err := to.RestoreWith(t.Context(), console.RestoreOptions{Mode: console.RestoreMerge},
+			got, err := to.Restore(t.Context(), console.RestoreOptions{Mode: console.RestoreMerge},
 				func() (key, enc []byte, err error) {
 					if left--; left < 0 {
 						return nil, nil, io.EOF

@@ -11,7 +11,7 @@ func TestRestoreTakesNoFailureForItsEnd(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		lost := fmt.Errorf("connection lost: %w", io.EOF)
 		next := func() (key, enc []byte, err error) { return nil, nil, lost }
-		if _, err := f.a.restorer().Restore(t.Context(), false, next); !errors.Is(err, lost) {
+		if _, err := f.a.restorer().Restore(t.Context(), merge, next); !errors.Is(err, lost) {
 			t.Errorf("got %v, want %v", err, lost)
 		}
 	})

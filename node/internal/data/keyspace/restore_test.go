@@ -58,7 +58,7 @@ func TestRestoreModesAndDryRun(t *testing.T) {
 				before := f.copyRecords()
 				for _, dry := range []bool{true, false} {
 					opts := console.RestoreOptions{Mode: mode, DryRun: dry}
-					got, err := f.a.restorer().RestoreWith(t.Context(), opts, oneRecord("k", c.snapshot))
+					got, err := f.a.restorer().Restore(t.Context(), opts, oneRecord("k", c.snapshot))
 					if got != want || err != nil {
 						t.Errorf("%s, %+v: got %+v, %v; want %+v", name, opts, got, err, want)
 					}
@@ -78,7 +78,7 @@ func TestDryRunNeedsAReadQuorum(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.replyFromB(message.Unreachable)
 		opts := console.RestoreOptions{Mode: console.RestoreMerge, DryRun: true}
-		if got, err := f.a.restorer().RestoreWith(t.Context(), opts, oneRecord("k", oldValue)); err == nil {
+		if got, err := f.a.restorer().Restore(t.Context(), opts, oneRecord("k", oldValue)); err == nil {
 			t.Errorf("predicted %+v from one replica", got)
 		}
 	})
@@ -90,7 +90,7 @@ func TestRestoreCountsRetriedWrites(t *testing.T) {
 			f.set("live")
 			f.loseFirstReply()
 			for key, want := range map[string]console.Restoration{"absent": {Restored: 1}, "live": {Newer: 1}} {
-				got, err := f.a.restorer().RestoreWith(t.Context(), console.RestoreOptions{Mode: mode}, oneRecord(key, oldValue))
+				got, err := f.a.restorer().Restore(t.Context(), console.RestoreOptions{Mode: mode}, oneRecord(key, oldValue))
 				if got != want || err != nil {
 					t.Errorf("%s, %s key: got %+v, %v; want %+v", mode, key, got, err, want)
 				}
@@ -105,7 +105,7 @@ func TestRestoreWaitsForWritesInFlight(t *testing.T) {
 			f.loseFirstReply()
 			ctx, cancel := context.WithTimeout(t.Context(), inFlightLimit-time.Second)
 			defer cancel()
-			_, err := f.a.restorer().RestoreWith(ctx, console.RestoreOptions{Mode: mode}, oneRecord("k", oldValue))
+			_, err := f.a.restorer().Restore(ctx, console.RestoreOptions{Mode: mode}, oneRecord("k", oldValue))
 			if err == nil {
 				t.Errorf("%s: succeeded while the first attempt could still be applied", mode)
 			}
@@ -116,7 +116,7 @@ func TestRestoreWaitsForWritesInFlight(t *testing.T) {
 func TestGateStopsARunningRestore(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		next := oneRecord("k", oldValue)
-		_, err := f.a.restorer().Restore(t.Context(), false, func() ([]byte, []byte, error) {
+		_, err := f.a.restorer().Restore(t.Context(), merge, func() ([]byte, []byte, error) {
 			f.refused = lifecycle.ErrSealing
 			return next()
 		})
@@ -132,7 +132,7 @@ func TestSpansOfARestoreHaveNoKeys(t *testing.T) {
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder)))
 	expiring := oldValue
 	expiring.Expiry = uint32(time.Now().Add(time.Hour).Unix())
-	_, err := new(fake).newNode("a").restorer().Restore(t.Context(), false, oneRecord("customer-17", expiring))
+	_, err := new(fake).newNode("a").restorer().Restore(t.Context(), merge, oneRecord("customer-17", expiring))
 	if err == nil || !strings.Contains(err.Error(), "customer-17") {
 		t.Errorf("the error does not name the key: %v", err)
 	}

@@ -102,7 +102,7 @@ func (d *Drainer) PeerUp() {
 	}
 }
 
-// Drain implements console.Operator.
+// Drain implements console.Drainer.
 func (d *Drainer) Drain() console.Drain {
 	status := console.Drain{NodeID: string(d.o.Self), Asked: d.Draining()}
 	if c := d.cluster.Load(); c != nil {
@@ -113,7 +113,7 @@ func (d *Drainer) Drain() console.Drain {
 	return status
 }
 
-// SetDrain implements console.Operator. A drain does not survive a restart.
+// SetDrain implements console.Drainer. A drain does not survive a restart.
 func (d *Drainer) SetDrain(on, shrink bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

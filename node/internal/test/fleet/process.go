@@ -101,8 +101,8 @@ func (p *process) run(stop context.Context) error {
 		return errors.Join(err, parts.Store.Close())
 	}
 	source := admin.Source{
-		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, SelectiveRestorer: p.Restorer(), Registrar: p.Member,
-		SecurityReporter: unprotected{}, MetricsHandler: http.NotFoundHandler(),
+		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, Restorer: p.Restorer(), Registrar: p.Member,
+		Protection: func() (none console.Security) { return none }, MetricsHandler: http.NotFoundHandler(),
 	}
 	adminPort := console.New(console.Options{
 		Listener: p.host.Listen(adminPort), Source: source, Logger: parts.Logger,
@@ -260,11 +260,6 @@ func (f *fleet) tune(options any) {
 		f.Tune(options)
 	}
 }
-
-// unprotected implements console.SecurityReporter.
-type unprotected struct{}
-
-func (unprotected) Security() (none console.Security) { return none }
 
 // openBucket implements member.Bucket.
 type openBucket struct{ bucket *backup.Bucket }
