@@ -17,10 +17,6 @@ type Origin struct {
 	// SumsComparable reports whether a leaf that has the origin's sum also has its records. Sums cover only keys and
 	// ballots, so a flush can make them agree on different records. It is called after Source.Sums.
 	SumsComparable func(partition int) bool
-	// Unmarked was a switch for simulations.
-	//
-	// Deprecated: Unmarked has no effect.
-	Unmarked bool
 }
 
 // openOrigin returns the origin's manifest, or nil if its packs cannot be reused.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/discovery"
+	"kai/node/internal/host/config"
 )
 
 // advertiseInterval is how often a name in KAI_ADVERTISE is resolved again.
@@ -56,7 +57,7 @@ func (n *node) gossipsOn(addr netip.Addr) bool {
 	if bound := n.cfg.GossipListen.IP(); bound.IsValid() && !bound.IsUnspecified() {
 		return addr == bound
 	}
-	own, _ := InterfaceAddrs() // without them, the name decides
+	own, _ := config.InterfaceAddrs() // without them, the name decides
 	return !addr.IsLoopback() && slices.Contains(own, addr)
 }
 

@@ -10,13 +10,6 @@ import (
 	"kai/node/internal/member"
 )
 
-const (
-	// BackupPatience is the time after which an incomplete snapshot expires. Snapshots and restores must take less.
-	BackupPatience = archive.Patience
-	// BackupLeaves is the number of leaves of a partition in a snapshot.
-	BackupLeaves = archive.Leaves
-)
-
 // OpenBucket opens the bucket at url with c's key and rate limits. With create, a missing directory is created.
 // The caller closes the bucket.
 func OpenBucket(ctx context.Context, c Config, url string, create bool) (*backup.Bucket, error) {

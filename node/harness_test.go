@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"kai/node/internal/host/config"
 	"kai/node/internal/test/testwait"
 	"kai/node/membership"
 )
@@ -40,7 +41,7 @@ func bindAddrs(t testing.TB, n int) (addrs []string) {
 
 // takeListeners returns those of cfg's sockets that bindAddrs has bound.
 func takeListeners(cfg Config) (l Listeners) {
-	for addr, to := range map[ListenAddr]*net.Listener{
+	for addr, to := range map[config.ListenAddr]*net.Listener{
 		cfg.Listen: &l.Clients, cfg.PeerListen: &l.Peers, cfg.AdminListen: &l.Admin,
 	} {
 		if s, ok := bound.LoadAndDelete(addr.String()); ok {

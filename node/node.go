@@ -91,7 +91,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	if err != nil {
 		return err
 	}
-	if cfg, err = cfg.ResolveAdvertise(InterfaceAddrs); err != nil {
+	if cfg, err = cfg.ResolveAdvertise(config.InterfaceAddrs); err != nil {
 		return err
 	}
 	started := time.Now()

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"kai/discovery"
+	"kai/node/internal/ops/observe"
 )
 
 // Options is what Run needs besides the Config. Only Logger is required.
@@ -18,7 +19,7 @@ type Options struct {
 	// Spans returns how many spans have ended, were exported, and failed to export.
 	Spans func() (ended, exported, failed uint64)
 	// Traces describes the exporter behind the global tracer provider.
-	Traces TraceExport
+	Traces observe.Export
 	// Identified is called once, when the node knows its identity and before it serves. An error ends Run.
 	Identified func(Self) error
 	// Ready is called once, when the node first becomes ready.

@@ -14,6 +14,7 @@ import (
 	"kai/node/durable"
 	"kai/node/internal/base/limits"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/storage/handover"
 	"kai/node/store"
@@ -27,7 +28,7 @@ func (n *node) planMemory() {
 	}
 	n.budget = limits.NewBudget(int64(n.cfg.MemoryLimit), cache)
 	n.budget.Apply(n.log)
-	n.cfg = n.cfg.WithMemory(Bytes(n.budget.Limit), Bytes(n.budget.Cache))
+	n.cfg = n.cfg.WithMemory(config.Bytes(n.budget.Limit), config.Bytes(n.budget.Cache))
 }
 
 func (n *node) openStore() (err error) {

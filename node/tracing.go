@@ -5,13 +5,6 @@ import (
 	"kai/node/internal/ops/observe"
 )
 
-type (
-	// TraceExport describes the process's trace exporter.
-	TraceExport = observe.Export
-	// SpanQueue is the trace exporter's queue.
-	SpanQueue = observe.SpanQueue
-)
-
 func (n *node) newTracer() *observe.Tracer {
 	cfg, clientAddr := n.cfg, ""
 	if config.TCPAddr(cfg.Listen) != "" {

@@ -160,6 +160,9 @@ type Options struct {
 	Ratio float64
 	// Sampler, if not nil, decides head sampling without a rate limit. A Ratio above 0 thins what it samples.
 	Sampler *Sampler
+	// Admit, if not nil, is called for each request that Sampler chooses. If it returns false, the request is not
+	// sampled.
+	Admit func() bool
 	// Steady applies without Ratio and Sampler. One read and one write of clients are sampled in each such interval,
 	// and up to Rate requests a second whose parent is sampled. With 0, none are.
 	Steady time.Duration
@@ -184,7 +187,6 @@ type Recorder struct {
 	dropped [classes]atomic.Uint64
 
 	steadyReads, steadyWrites pace
-	admit                     func() bool // see tracing.Gate; may be nil
 
 	mu                sync.Mutex
 	serial            uint64

@@ -12,10 +12,6 @@ import (
 	"kai/node/record"
 )
 
-func init() {
-	tracing.Gate = func(recorder any, admit func() bool) { recorder.(*Recorder).admit = admit }
-}
-
 // Sampler is one of OpenTelemetry's head samplers. It has no rate limit.
 type Sampler struct {
 	// Ratio is the fraction of trace IDs that are sampled: 1 for always_on and 0 for always_off.
@@ -73,7 +69,7 @@ func (r *Recorder) Begin(began time.Duration, op *record.Op, from *caller.Caller
 		}
 		sampled = r.o.Sampler.samples(c[:16], parent) &&
 			(r.o.Ratio <= 0 || parent != nil && parent.Sampled || r.chance()) &&
-			(r.admit == nil || r.admit())
+			(r.o.Admit == nil || r.o.Admit())
 	case parent != nil && parent.Sampled:
 		sampled = (r.o.Ratio > 0 || r.o.Steady > 0) && r.belowSampleRate(began)
 	case r.o.Ratio > 0:

@@ -52,6 +52,8 @@ type Registry interface {
 	Ground(ctx context.Context) (Ground, error)
 	// Claim registers f as the founding of its generation, unless there is one, and returns that which there is. After an error it may be either.
 	Claim(ctx context.Context, f ring.Founding) (ring.Founding, error)
+	// TakeOver ends the hibernated generation, unless its own nodes have resumed first. Ground tells the outcome.
+	TakeOver(ctx context.Context) error
 }
 
 // Ground is what a founding must begin from.
@@ -63,7 +65,7 @@ type Ground struct {
 	Ended   string
 	// Snapshot is what the next generation begins with, if the last one is sealed or hibernated. It may be empty.
 	Snapshot string
-	// Hibernated is true if Founded has hibernated and nobody has resumed it yet. See Resumer.
+	// Hibernated is true if Founded has hibernated and nobody has resumed it yet.
 	Hibernated bool
 	// TakenOver is true if Ended hibernated and was left to empty nodes, which may then be fewer than Expect.
 	TakenOver bool

@@ -9,12 +9,6 @@ import (
 	"kai/node/ring"
 )
 
-// Resumer is a Registry whose clusters can hibernate.
-type Resumer interface {
-	// TakeOver ends the hibernated generation, unless its own nodes have resumed first. Ground tells the outcome.
-	TakeOver(ctx context.Context) error
-}
-
 const (
 	// awaitDiscovered is how long too few nodes wait for the next before they resume a hibernated cluster, if discovery
 	// lists a machine that does not answer yet. awaitExpected applies if only Expect announces one, or if the nodes
@@ -136,13 +130,9 @@ func (s *members) sighting(unanswered []string) sighting {
 
 // takeOver asks the registry for a hibernated cluster. It belongs to the goroutine of survey.
 func (m *Membership) takeOver(ctx context.Context) {
-	r, ok := m.options.Registry.(Resumer)
-	if !ok {
-		return
-	}
 	attempt, cancel := context.WithTimeout(ctx, 3*m.options.Timing.Claim) // it lists the snapshot's packs
 	defer cancel()
-	if err := r.TakeOver(attempt); err != nil && ctx.Err() == nil {
+	if err := m.options.Registry.TakeOver(attempt); err != nil && ctx.Err() == nil {
 		const fix = "; if the snapshot is damaged, start the old nodes on their disks, or run " +
 			"kai backup seal --lost with an older snapshot"
 		m.log.Error("cannot resume the hibernated cluster; retrying", "error", err.Error()+fix)

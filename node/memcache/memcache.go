@@ -152,8 +152,6 @@ type Options struct {
 	// NowChecked reports whether other nodes have confirmed Now, and then stays true. Until then, commands whose
 	// exptime depends on Now are refused. nil means true.
 	NowChecked func() bool
-	// Deprecated: Without has no effect.
-	Without Rule
 }
 
 func (o Options) withDefaults() Options {

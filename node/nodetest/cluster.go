@@ -10,10 +10,6 @@ import (
 
 	"kai/node/internal/data/upgrade"
 	"kai/node/message"
-	"kai/node/placement"
-	"kai/node/quorum"
-	"kai/node/repair"
-	"kai/node/replica"
 	"kai/node/ring"
 )
 
@@ -28,10 +24,6 @@ const (
 	WipedVoter
 	// ForgetsExpired: each disk forgets records that have expired, by itself.
 	ForgetsExpired
-	// Deprecated: PurgesBeforeSnapshot has no effect.
-	PurgesBeforeSnapshot
-	// Deprecated: BeginsEarly has no effect.
-	BeginsEarly
 	// LoadsOldSnapshot: new members find only the oldest snapshot.
 	LoadsOldSnapshot
 )
@@ -81,15 +73,6 @@ type Config struct {
 	FlushTick time.Duration
 	// CountedEras holds the cluster at version 2.
 	CountedEras bool
-
-	// Deprecated: Without has no effect.
-	Without quorum.Rule
-	// Deprecated: WithoutMoving has no effect.
-	WithoutMoving placement.Rule
-	// Deprecated: WithoutRepair has no effect.
-	WithoutRepair repair.Rule
-	// Deprecated: WithoutVote has no effect.
-	WithoutVote replica.Rule
 
 	adjustments  *adjustment     // see adjust
 	hold         upgrade.Version // KAI_HOLD_CLUSTER_VERSION

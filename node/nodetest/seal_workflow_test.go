@@ -16,6 +16,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/lost"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/ops/admin"
 	"kai/node/ring"
@@ -156,7 +157,7 @@ func (s sealOverDamage) play(seed uint64) error {
 		return fmt.Errorf("the next generation cannot start: %w", err)
 	case keys != nil && sealErr == nil && !s.refused:
 		return a.writes.check(func(key string) bool { return keys[key] })
-	case keys != nil || !s.refused || !errors.As(sealErr, new(*backupctl.DamagedError)):
+	case keys != nil || !s.refused || !errors.As(sealErr, new(*lost.DamagedError)):
 		return fmt.Errorf("unexpected outcome: sealed %t, error %v", keys != nil, sealErr)
 	}
 	for _, n := range a.nodes {

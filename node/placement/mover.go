@@ -100,8 +100,6 @@ type Options struct {
 	// long had nothing to do looks only every few ticks. It may be nil.
 	Changed func() <-chan struct{}
 	Logger  *slog.Logger
-	// Deprecated: Without has no effect.
-	Without Rule
 }
 
 // Mover moves partitions: it decides their next configurations with their members, pulls what this

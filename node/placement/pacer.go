@@ -97,11 +97,6 @@ func (p *Pacer) SetRates(least, busy int64) {
 	p.o.Least, p.o.Busy = least, busy
 }
 
-// PartitionCost is the number of bytes that release 2f1a035 charges its pacer for starting a move.
-//
-// Deprecated: A Mover no longer uses it.
-const PartitionCost = 256 << 10
-
 // Spend waits until n more bytes are within the rate, or ctx ends. A nil Pacer does not wait.
 func (p *Pacer) Spend(ctx context.Context, n int) {
 	wait := p.Charge(n)

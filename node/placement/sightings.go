@@ -53,8 +53,6 @@ type SightingsOptions struct {
 	// Held counts the partitions of a node. It may be nil.
 	Held   func(ring.NodeID) int
 	Logger *slog.Logger
-	// Deprecated: Without has no effect.
-	Without Rule
 }
 
 // NewSightings begins to look, now.

@@ -11,7 +11,6 @@ import (
 
 	"kai/node/flight"
 	"kai/node/internal/base/arrival"
-	"kai/node/internal/base/deprecated"
 	"kai/node/internal/contract/confirmed"
 	"kai/node/internal/contract/pace"
 	"kai/node/message"
@@ -82,10 +81,6 @@ type Options struct {
 	Arrivals *arrival.Table
 	// Peer returns the way to the node with that ID, for votes. It may return nil, and must not keep id.
 	Peer func(id []byte) Replica
-	// Deprecated: Without has no effect.
-	Without Rule
-	// Deprecated: Off has no effect.
-	Off deprecated.Rule
 }
 
 // Coordinator runs operations for the sessions of one node and for forwarded mutations. Safe for

@@ -53,8 +53,6 @@ type Options struct {
 	Snapshot func(ctx context.Context, p ring.Partition, fn func(key []byte)) (time.Time, error)
 	// Full tells whether the disk of a node is full: then purges do not wait until they are worth it. Nil: none is.
 	Full func() bool
-	// Repaired, if not nil, hears that the local replica has what the other healthy members of p held at a time.
-	Repaired func(p ring.Partition, at time.Time)
 	// Hinted, if not nil, hears that a peer reports a write in p that the local replica has missed. It must not block.
 	Hinted func(p ring.Partition)
 	// Hints are those that HandOff hands off.
@@ -68,8 +66,6 @@ type Options struct {
 	// most: 9 makes it use a tenth of the time.
 	Rest   int
 	Logger *slog.Logger
-	// Deprecated: Without has no effect.
-	Without Rule
 }
 
 // Local is this node's own replica; see replica.Replica.
@@ -101,7 +97,6 @@ type Repairer struct {
 	pulls      atomic.Int32         // Hints that are worked on
 	away       map[ring.NodeID]bool // members that the pass could not ask; the pass' own
 	missed     int64                // as Counters.Missed, of the pass that goes on
-	asked      time.Time            // when the comparison of the current partitions began; the pass' own
 	learnt     bool                 // see learn
 	refused    int                  // hints that peers did not take, in all; HandOff's own
 
@@ -239,7 +234,6 @@ func (r *Repairer) compareAll(ctx context.Context, parts []ring.Partition) (dive
 		return 0
 	}
 	began := time.Now()
-	r.asked = began
 	alike := r.alike(ctx, parts)
 	owed := time.Since(began) // time that it has not rested for
 	for i, p := range parts {
@@ -277,16 +271,13 @@ func (r *Repairer) drop(ctx context.Context, p ring.Partition) {
 func (r *Repairer) look(ctx context.Context, p ring.Partition, c ring.Configuration, alike []ring.NodeID) (diverged int) {
 	var others []ring.NodeID // to be compared
 	var differing []int
-	there, complete := 0, true
 	for _, id := range c.Members {
 		switch {
 		case id == r.o.Self:
 		case slices.Contains(alike, id):
 			r.counters.Compared.Add(1)
-			there++
 		case r.o.Peer(id).Healthy():
 			others = append(others, id)
-			there++
 		default:
 			r.away[id] = true
 			r.missed++
@@ -301,14 +292,11 @@ func (r *Repairer) look(ctx context.Context, p ring.Partition, c ring.Configurat
 		}
 		for _, id := range others {
 			leaves, err := r.compareLeaves(ctx, p, c, own, id)
-			complete, differing = complete && err == nil, append(differing, leaves...)
+			differing = append(differing, leaves...)
 			if err != nil && !errors.Is(err, errOpen) {
 				r.failed(p, id, err)
 			}
 		}
-	}
-	if complete && (there > 0 || len(c.Members) == 1) && r.o.Repaired != nil {
-		r.o.Repaired(p, r.asked)
 	}
 	r.looks.note(p, c.Epoch, false, differing)
 	return len(differing)

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/node/internal/base/arrival"
-	"kai/node/internal/base/deprecated"
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract"
 	"kai/node/internal/contract/confirmed"
@@ -89,10 +88,6 @@ type Options struct {
 	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
 	Clock  func() time.Time
 	Logger *slog.Logger
-	// Deprecated: Without has no effect.
-	Without Rule
-	// Deprecated: Off has no effect.
-	Off deprecated.Rule
 }
 
 // Replica answers the register's messages for one node. Safe for concurrent use.

@@ -92,8 +92,6 @@ type Options struct {
 	BlobBytes int
 	// Bases says when incoming partitions go to base files. Other programs leave it zero.
 	Bases basefile.Policy
-	// Deprecated: Without has no effect.
-	Without Rule
 
 	// chunkBytes is the unit of the overlay; tests make it small.
 	chunkBytes int

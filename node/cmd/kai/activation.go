@@ -63,7 +63,7 @@ func checkListening(fd int) (isUnix bool, err error) {
 }
 
 // listenOn returns listeners on copies of the sockets, and the value that they give KAI_LISTEN.
-func listenOn(sockets []*os.File) (l node.Listeners, listen node.ListenAddr, err error) {
+func listenOn(sockets []*os.File) (l node.Listeners, listen config.ListenAddr, err error) {
 	var path string
 	for _, socket := range sockets {
 		ln, err := net.FileListener(socket)
@@ -73,7 +73,7 @@ func listenOn(sockets []*os.File) (l node.Listeners, listen node.ListenAddr, err
 		}
 		if tcp, ok := ln.Addr().(*net.TCPAddr); ok {
 			addr := tcp.AddrPort()
-			l.Clients, listen = ln, node.MakeListenAddr(netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()))
+			l.Clients, listen = ln, config.MakeListenAddr(netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()))
 		} else {
 			l.Socket, path = ln, ln.Addr().String()
 		}

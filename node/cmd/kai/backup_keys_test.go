@@ -10,6 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node"
+	"kai/node/internal/bucket/archive"
 )
 
 func withBackupKeys(seeds ...byte) map[string]string {
@@ -44,10 +45,10 @@ func (k keyedBucket) open(keys ...byte) *backup.Bucket {
 
 func (k keyedBucket) snapshot(name string, cut time.Time, keys ...byte) {
 	b := k.open(keys...)
-	begin := backup.Begin{Cluster: "c", Snapshot: name, Partitions: 4, Leaves: node.BackupLeaves, Cut: cut}
+	begin := backup.Begin{Cluster: "c", Snapshot: name, Partitions: 4, Leaves: archive.Leaves, Cut: cut}
 	k.check(backup.Announce(k.Context(), b, &begin, time.Since(cut)+time.Hour))
 	_, err := backup.New(backup.Options{
-		Bucket: b, Cluster: "c", Node: "n1", Partitions: 4, Leaves: node.BackupLeaves, Source: few{},
+		Bucket: b, Cluster: "c", Node: "n1", Partitions: 4, Leaves: archive.Leaves, Source: few{},
 		Logger: slog.New(slog.DiscardHandler),
 	}).Take(k.Context(), name, func(int) time.Duration { return 0 })
 	k.check(err)

@@ -21,6 +21,7 @@ import (
 	"kai/backup"
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/record"
 	"kai/node/ring"
@@ -156,7 +157,7 @@ func TestCreateTwice(t *testing.T) {
 type few struct{}
 
 func (few) Sums(_ context.Context, p int) ([]uint64, error) {
-	sums := make([]uint64, node.BackupLeaves)
+	sums := make([]uint64, archive.Leaves)
 	sums[p] = uint64(p + 1)
 	return sums, nil
 }
@@ -189,7 +190,7 @@ func takeSnapshotTo(t *testing.T, url, cluster, name string) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	s := backup.New(backup.Options{Bucket: b, Cluster: cluster, Node: "n1", Partitions: 4, Leaves: node.BackupLeaves, Source: few{}, Patience: time.Hour, Look: time.Second, Logger: slog.New(slog.DiscardHandler)})
+	s := backup.New(backup.Options{Bucket: b, Cluster: cluster, Node: "n1", Partitions: 4, Leaves: archive.Leaves, Source: few{}, Patience: time.Hour, Look: time.Second, Logger: slog.New(slog.DiscardHandler)})
 	if _, err := s.Take(t.Context(), name, func(int) time.Duration { return 0 }); err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ If a setting is invalid, list all variables, report the errors and exit with cod
 		if err != nil {
 			if !o.isJSON() { // the error for an unknown variable refers to this list
 				a.printer().settings([]string{"VARIABLE", "DEFAULT", "MEANING"},
-					func(s node.Setting) []string { return []string{s.Name, orDash(s.Default), s.Meaning} }, node.Config{})
+					func(s config.Setting) []string { return []string{s.Name, orDash(s.Default), s.Meaning} }, node.Config{})
 				a.printer().line("")
 			}
 			return err
@@ -49,14 +49,14 @@ If a setting is invalid, list all variables, report the errors and exit with cod
 		}()
 		return a.printResult(o, c.Settings(), func(p printer) {
 			p.settings([]string{"VARIABLE", "VALUE", "SOURCE", "MEANING"},
-				func(s node.Setting) []string { return []string{s.Name, orDash(s.Value), s.Source, s.Meaning} }, c)
+				func(s config.Setting) []string { return []string{s.Name, orDash(s.Value), s.Source, s.Meaning} }, c)
 		})
 	}
 	return cmd
 }
 
 // credentialWarnings returns what a node would log about its tokens and users.
-func credentialWarnings(c node.Config) ([]node.Fault, error) {
+func credentialWarnings(c node.Config) ([]config.Fault, error) {
 	var files secure.Watcher
 	clients, err := c.ClientSecurity(&files)
 	if err != nil {
@@ -70,7 +70,7 @@ func credentialWarnings(c node.Config) ([]node.Fault, error) {
 }
 
 // settings prints a row for each setting of c.
-func (p printer) settings(titles []string, row func(node.Setting) []string, c node.Config) {
+func (p printer) settings(titles []string, row func(config.Setting) []string, c node.Config) {
 	rows := [][]string{titles}
 	for _, s := range c.Settings() {
 		rows = append(rows, row(s))

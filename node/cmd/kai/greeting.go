@@ -61,7 +61,7 @@ type greeting struct {
 
 // greeting returns nil unless a person reads the log of a node without peers or a bucket, and has chosen no level.
 func (a app) greeting(c node.Config) *greeting {
-	person := a.terminal && progress.IsTerminal(a.stderr) && c.LogFormat == node.LogText
+	person := a.terminal && progress.IsTerminal(a.stderr) && c.LogFormat == config.LogText
 	if !person || config.Clean(a.environ["KAI_LOG_LEVEL"]) != "" || c.Discovery != "" || c.BackupURL != "" {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 
 	"kai/node"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/host/config"
 	"kai/node/internal/host/systemd"
 )
 
@@ -34,7 +35,7 @@ func main() {
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
 		environ: environ(os.Environ()), version: buildVersion(version),
 		terminal: progress.IsTerminal(os.Stdout), size: func() (rows, columns int) { return progress.TerminalSize(os.Stdout) },
-		run: node.Run, interfaces: node.InterfaceAddrs, stoppedBy: stoppedBy, executable: executable, setenv: os.Setenv,
+		run: node.Run, interfaces: config.InterfaceAddrs, stoppedBy: stoppedBy, executable: executable, setenv: os.Setenv,
 		journal: systemd.IsJournal(os.Stderr, os.Getenv("JOURNAL_STREAM")),
 	}
 	os.Exit(a.main(ctx, os.Args[1:]))

@@ -20,6 +20,7 @@ import (
 
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/host/config"
 )
 
 // command runs kai with args in an environment; run stands for the node.
@@ -224,7 +225,7 @@ func TestHealthcheckReady(t *testing.T) {
 func TestConfigShowsWhereValuesComeFrom(t *testing.T) {
 	environ := map[string]string{"KAI_GOSSIP_KEY": "MDEyMzQ1Njc4OWFiY2RlZg==", "KAI_PEER_LISTEN": ":2", "KAI_GOSSIP_LISTEN": ":3"}
 	code, out, _ := command(t, environ, nil, "config", "-o", "json")
-	var settings []node.Setting
+	var settings []config.Setting
 	if err := json.Unmarshal([]byte(out), &settings); err != nil || code != exitOK {
 		t.Fatal(code, err, out)
 	}

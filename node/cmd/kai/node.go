@@ -92,7 +92,7 @@ func (a app) runNode(ctx context.Context, c node.Config, sockets []*os.File, hin
 	}
 	signal.Ignore(syscall.SIGPIPE) // else the end of whatever reads the log (a pager, a shipper) ends the node at the next line
 	logger := telemetry.NewLogger(a.logOutput(),
-		telemetry.LogOptions{Text: c.LogFormat == node.LogText, Level: c.LogLevel})
+		telemetry.LogOptions{Text: c.LogFormat == config.LogText, Level: c.LogLevel})
 	ready, stopping, stopped := func() {}, func() {}, func() {}
 	if g := a.greeting(c); hints && g != nil {
 		logger = slog.New(greetingHandler{logger.Handler(), g})
@@ -121,7 +121,7 @@ func (a app) runNode(ctx context.Context, c node.Config, sockets []*os.File, hin
 	})
 	identified := func(self node.Self) (err error) {
 		if a.environ["GOMAXPROCS"] == "" {
-			spare := limits.SpareProcs(c.Durability == node.DurabilityAlways, c.Discovery == "", self.SyncsAside)
+			spare := limits.SpareProcs(c.Durability == config.DurabilityAlways, c.Discovery == "", self.SyncsAside)
 			budget := limits.NewBudget(int64(c.MemoryLimit), limits.DeriveCache)
 			followers.Go(func() { budget.RunProcs(following, spare) })
 		}

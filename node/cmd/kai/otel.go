@@ -5,9 +5,9 @@ import (
 	"os"
 	"strings"
 
-	"kai/node"
 	"kai/node/flight"
 	"kai/node/internal/host/config"
+	"kai/node/internal/ops/observe"
 	"kai/telemetry"
 )
 
@@ -59,13 +59,13 @@ func otelWarnings(environ map[string]string) (warnings []config.Fault) {
 }
 
 // traceExport tells a node what OpenTelemetry's variables say about traces.
-func traceExport(environ map[string]string, queue *telemetry.Queue) node.TraceExport {
+func traceExport(environ map[string]string, queue *telemetry.Queue) observe.Export {
 	vars, _ := otelEnviron(environ)
 	t := telemetry.TracingOf(func(name string) string { return vars[name] })
 	if t.Destination == "" || t.Off && !t.ParentBased {
-		return node.TraceExport{Disabled: true, IgnoreParents: t.IgnoreParents}
+		return observe.Export{Disabled: true, IgnoreParents: t.IgnoreParents}
 	}
-	e := node.TraceExport{Destination: t.Destination, SampledOnly: t.Off, IgnoreParents: t.IgnoreParents, Queue: queue}
+	e := observe.Export{Destination: t.Destination, SampledOnly: t.Off, IgnoreParents: t.IgnoreParents, Queue: queue}
 	if t.Sampler != "" {
 		e.Sampler = &flight.Sampler{Ratio: t.Ratio, ParentBased: t.ParentBased}
 	}

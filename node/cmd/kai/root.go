@@ -11,6 +11,7 @@ import (
 
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/host/config"
 	"kai/node/internal/security/secure"
 	"kai/telemetry"
 )
@@ -76,7 +77,7 @@ func (a app) main(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitOK
 	}
-	if path := a.settingsFile(cmd); path != "" && errors.As(err, new(*node.ConfigError)) {
+	if path := a.settingsFile(cmd); path != "" && errors.As(err, new(*config.Error)) {
 		err = fmt.Errorf("%w\ncheck %s, and the environment, which overrides it", err, path)
 	}
 	var f failed
@@ -153,7 +154,7 @@ func noneEmpty(flags *pflag.FlagSet) (err error) {
 // every fault of Kai's variables and of OpenTelemetry's.
 func (a app) config() (node.Config, error) {
 	c, err := node.Load(a.environ)
-	all := &node.ConfigError{}
+	all := &config.Error{}
 	if err != nil && !errors.As(err, &all) {
 		return c, failed{exitUsage, err}
 	}
@@ -161,7 +162,7 @@ func (a app) config() (node.Config, error) {
 	all.Faults = append(all.Faults, faults...)
 	for _, f := range telemetry.Check(func(name string) string { return otel[name] }) {
 		if f.Fatal() {
-			all.Faults = append(all.Faults, node.Fault(f))
+			all.Faults = append(all.Faults, config.Fault(f))
 		}
 	}
 	if len(all.Faults) > 0 {

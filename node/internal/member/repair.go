@@ -45,7 +45,7 @@ func (m *Member) wireRepair(d *DataPath) {
 	if err := d.Replica.ResumeArrivals(m.store.Runs()); err != nil {
 		m.log.Warn("purging waits for the next snapshot; check the disk", "error", err)
 	}
-	d.Repairer = repair.New(required(m, o, "Repaired"))
+	d.Repairer = repair.New(required(m, o))
 	d.add("repair", d.Repairer.Run)
 	d.add("healing", func(ctx context.Context) error { return d.Repairer.Heal(ctx, d.Founding.Quorum) })
 	d.add("handoff", d.Repairer.HandOff)

@@ -64,8 +64,7 @@ func Resumed(ctx context.Context, b *backup.Bucket, f ring.Founding) (bool, erro
 	return err == nil && previous.Saved() && previous.Snapshot == f.Snapshot, err
 }
 
-// Registry is how a node without a cluster uses the generations of a name. It implements membership.Registry and
-// membership.Resumer.
+// Registry is how a node without a cluster uses the generations of a name. It implements membership.Registry.
 type Registry struct {
 	Bucket Opener
 	Name   string // KAI_CLUSTER
@@ -172,4 +171,4 @@ func (s State) takeOverIfLoadable(ctx context.Context, room func() int64) error 
 	return err
 }
 
-var _ membership.Resumer = Registry{}
+var _ membership.Registry = Registry{}

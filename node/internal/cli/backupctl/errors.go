@@ -1,10 +1,6 @@
 package backupctl
 
-import (
-	"fmt"
-
-	"kai/node/internal/bucket/lost"
-)
+import "fmt"
 
 // UsageError means that the request is ambiguous or needs an explicit option. Nothing was changed.
 type UsageError struct{ Reason string }
@@ -20,6 +16,3 @@ func (e *StatusError) Error() string { return e.Err.Error() }
 
 // Unwrap returns the client's error.
 func (e *StatusError) Unwrap() error { return e.Err }
-
-// DamagedError means that a snapshot could not be read back.
-type DamagedError = lost.DamagedError

@@ -13,6 +13,7 @@ import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/lost"
 )
 
 // SealOptions are the options of Seal.
@@ -198,7 +199,7 @@ func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
 		s.start, err = s.workflow().StartAfter(ctx, s.manifest)
 	}
 	s.deadline = s.deadline.Add(time.Since(began))
-	var damaged *DamagedError
+	var damaged *lost.DamagedError
 	switch {
 	case !errors.As(err, &damaged):
 		return phaseConfirm, err
@@ -216,7 +217,7 @@ func (s *sealer) verifyFinal(ctx context.Context) (catalog.Count, error) {
 	}
 	v, err := s.verify(ctx, s.manifest, true)
 	if err == nil && len(v.Faults) > 0 {
-		err = &DamagedError{Snapshot: v.Snapshot, Faults: v.Faults}
+		err = &lost.DamagedError{Snapshot: v.Snapshot, Faults: v.Faults}
 	}
 	return v.Count, err
 }

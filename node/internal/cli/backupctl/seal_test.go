@@ -10,6 +10,7 @@ import (
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/lost"
 	"kai/node/internal/cli/progress"
 )
 
@@ -61,7 +62,7 @@ func TestSealReadsBackTheFinalSnapshot(t *testing.T) {
 			}
 			expect(phaseConfirm)(s.readBack(t.Context()))
 			f.damagePacks(false)
-			if _, err := s.readBack(t.Context()); !errors.As(err, new(*DamagedError)) {
+			if _, err := s.readBack(t.Context()); !errors.As(err, new(*lost.DamagedError)) {
 				t.Errorf("got %v, want a DamagedError", err)
 			}
 		})
@@ -86,7 +87,7 @@ func TestSealLostRefusesADamagedSnapshot(t *testing.T) {
 	f.take("one")
 	f.damagePacks(false)
 	for _, f.ctl.Bucket = range []*backup.Bucket{f.bucket, catalog.WithoutKey(f.bucket)} {
-		if _, err := f.ctl.SealLost(t.Context(), lostOptions); !errors.As(err, new(*DamagedError)) || f.sealed() {
+		if _, err := f.ctl.SealLost(t.Context(), lostOptions); !errors.As(err, new(*lost.DamagedError)) || f.sealed() {
 			t.Errorf("got %v, want a DamagedError and no seal", err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/lost"
 	"kai/node/record"
 )
 
@@ -86,7 +87,7 @@ func (c Controller) unrestorable(ctx context.Context, m *backup.Manifest, faults
 	for _, f := range faults {
 		suspect[f.Partition] = true
 	}
-	var damaged *DamagedError
+	var damaged *lost.DamagedError
 	_, err := c.workflow().ReadRecords(ctx, m, func(p int) bool { return suspect[p] })
 	if !errors.As(err, &damaged) {
 		return nil, err
@@ -98,7 +99,7 @@ func (c Controller) unrestorable(ctx context.Context, m *backup.Manifest, faults
 	return partitions, nil
 }
 
-// verifyChecksums reads back a snapshot that this machine cannot decrypt. Damage is a *DamagedError.
+// verifyChecksums reads back a snapshot that this machine cannot decrypt. Damage is a *lost.DamagedError.
 func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (catalog.Count, error) {
 	c.Progress.Notef("warning: snapshot %s is encrypted with key %s, which is not this environment's KAI_BACKUP_KEY; "+
 		"only its checksums are verified, and the next generation needs that key", m.Snapshot, m.Key)
@@ -107,7 +108,7 @@ func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (ca
 	task.Finish()
 	if err == nil && len(faults) > 0 {
 		c.reportDamage(ctx, faults)
-		err = &DamagedError{Snapshot: m.Snapshot, Faults: faults}
+		err = &lost.DamagedError{Snapshot: m.Snapshot, Faults: faults}
 	}
 	return catalog.CountOf(m), err
 }

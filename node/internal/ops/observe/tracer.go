@@ -14,7 +14,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/node/flight"
-	"kai/node/internal/contract/tracing"
 	"kai/node/message"
 	"kai/node/peer"
 	"kai/node/ring"
@@ -120,8 +119,8 @@ func NewTracer(o TracerOptions) *Tracer {
 			}
 		}
 	}
+	recording.Admit = t.queue.admit
 	t.recorder = flight.New(recording)
-	tracing.Gate(t.recorder, t.queue.admit)
 	return t
 }
 

@@ -16,6 +16,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
+	"kai/node/internal/bucket/lost"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/test/fleet/simbucket"
 	"kai/node/internal/test/simtest"
@@ -172,7 +173,7 @@ func (in *injector) checkClear(err error) error {
 	}
 	named := slices.ContainsFunc(causes, func(cause string) bool { return strings.Contains(err.Error(), cause) })
 	if !named || backup.IsDamage(err) || gcerrors.Code(err) == gcerrors.FailedPrecondition ||
-		errors.As(err, new(*backupctl.DamagedError)) || errors.As(err, new(*backupctl.UsageError)) {
+		errors.As(err, new(*lost.DamagedError)) || errors.As(err, new(*backupctl.UsageError)) {
 		return fmt.Errorf("%w: %w", errUnclear, err)
 	}
 	return nil
