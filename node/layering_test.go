@@ -101,7 +101,7 @@ func TestLayeringRulesForbid(t *testing.T) {
 	for name, imports := range map[string][]string{
 		"node/replica":                 {"kai/node/store", "kai/node/internal/data/cluster"},
 		"node/store":                   {"github.com/dgraph-io/badger/v4", "github.com/caarlos0/env/v11"},
-		"node/internal/base/beat":      {"kai/node/internal/contract"},
+		"node/internal/base/beat":      {"kai/node/internal/contract/pace"},
 		"node/internal/bucket/archive": {"kai/node/internal/lifecycle/seal", "kai/node/internal/member"},
 		"node":                         {"kai/node/internal/cli/datactl", "kai/telemetry"},
 		"node/cmd/kai":                 {"kai/node/internal/test/mutant", "kai/backup/buckettest"},

@@ -9,7 +9,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/limits"
-	"kai/node/internal/contract"
 	"kai/node/internal/contract/session"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
@@ -18,6 +17,7 @@ import (
 	"kai/node/internal/member"
 	gossip "kai/node/membership"
 	"kai/node/message"
+	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -133,7 +133,7 @@ func (i *incarnation) supports() upgrade.Version {
 
 // options returns the member's settings and its environment, apart from the store.
 func (i *incarnation) options() member.Options {
-	c, links := i.c, make(map[ring.NodeID]contract.Link, len(i.links))
+	c, links := i.c, make(map[ring.NodeID]quorum.Link, len(i.links))
 	for k, l := range i.links {
 		if k != i.index {
 			links[c.nodes[k].id] = l

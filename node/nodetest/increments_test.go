@@ -191,10 +191,26 @@ type countedVolume struct {
 }
 
 func (v countedVolume) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) error) error {
-	return v.Storage.(replica.Scanner).Scan(p, after, func(key, enc []byte) error {
+	return v.Storage.Scan(p, after, func(key, enc []byte) error {
 		v.scanned.Add(1)
 		return fn(key, enc)
 	})
+}
+
+func (v countedVolume) ScanHeads(p ring.Partition, after []byte, fn func(key, head []byte, omitted int) error) error {
+	return v.Storage.ScanHeads(p, after, func(key, head []byte, omitted int) error {
+		v.scanned.Add(1)
+		return fn(key, head, omitted)
+	})
+}
+
+func (v countedVolume) ScanWhere(
+	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
+) error {
+	return v.Storage.ScanWhere(p, after, func(key, head []byte) bool {
+		v.scanned.Add(1)
+		return want == nil || want(key, head)
+	}, fn)
 }
 
 // Neither repair nor a snapshot, ordinary or final, scans a partition to find a few changes.

@@ -160,10 +160,10 @@ func newLink(c *Cluster, from *incarnation, to int) *link {
 // Flush has nothing to do: every message goes by itself.
 func (l *link) Flush() {}
 
-// Backlog implements contract.Link. A simulated link has no queue.
+// Backlog implements quorum.Link. A simulated link has no queue.
 func (*link) Backlog() time.Duration { return 0 }
 
-// Hedged implements contract.Link.
+// Hedged implements quorum.Link.
 func (*link) Hedged() {}
 
 // missed is the silence after which a link without anything to wait for is held for dead.

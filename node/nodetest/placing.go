@@ -25,7 +25,8 @@ func (i *incarnation) tuneMover(o *placement.Options) {
 	if c.ReplaceAfter > 0 {
 		return
 	}
-	o.Plan, o.Gone, o.Full = nil, nil, nil
+	nobody := func(ring.NodeID) bool { return false }
+	o.Plan, o.Gone, o.Full = nil, nobody, nobody
 	o.Everybody = func() []ring.NodeID { return nil }
 	if c.Gossiping {
 		o.Everybody = c.alive

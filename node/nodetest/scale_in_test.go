@@ -40,7 +40,10 @@ func (s scaleIn) play(seed uint64) error {
 			o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = unthrottled }
 		}
 		if s.throttleReceiver {
-			o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = nil }
+			o.Tune = func(m *placement.Options) {
+				inc.tuneMover(m)
+				m.Unthrottled = func(ring.Partition) bool { return false }
+			}
 		}
 	})
 	c := NewCluster(cfg)

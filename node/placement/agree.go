@@ -28,9 +28,6 @@ const renewsAtOnce = 16
 // and then the other. The rewritten state has a higher ballot than both, which settles the key. If full disks refuse
 // it, it still replaces the copy.
 func (m *Mover) agree(ctx context.Context, p ring.Partition, c ring.Configuration, from []ring.NodeID) error {
-	if m.o.Renew == nil {
-		return nil
-	}
 	leaves, _, err := m.differing(ctx, p, c, from, message.Leaves)
 	if err != nil || len(leaves) == 0 {
 		return err

@@ -22,7 +22,7 @@ func liveView(count int) *ring.View {
 
 // applyPlan carries out one plan, and counts the moves that change members and those that only reorder them.
 func applyPlan(current []ring.Configuration, view *ring.View) (moved, reordered int) {
-	s := NewSightings(SightingsOptions{
+	s := newSightings(SightingsOptions{
 		Self: "n00", View: func() *ring.View { return view }, ReplaceAfter: time.Hour,
 		Founding: ring.Founding{Partitions: len(current), VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}},
 	})

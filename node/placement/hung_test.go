@@ -33,7 +33,7 @@ func TestPullEndsWhenTheLocalDiskHangs(t *testing.T) {
 			joint.Members = joint.Members[:c.members]
 			self := &hungDisk{}
 			peers := map[ring.NodeID]Replica{"a": self, "b": &source{}, "c": &source{}}
-			m := NewMover(Options{
+			m := newMover(Options{
 				Self: "a", Partitions: 1, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Local: self,
 				Configuration: func(ring.Partition) ring.Configuration { return joint },
 				Peer:          func(id ring.NodeID) Replica { return peers[id] },

@@ -148,9 +148,6 @@ func (m *Mover) adoptAll(newer []byte) error {
 func (m *Mover) Learn() { m.learnOnce(context.Background()) }
 
 func (m *Mover) learnOnce(ctx context.Context) {
-	if m.o.Everybody == nil {
-		return
-	}
 	everybody := m.o.Everybody()
 	m.mu.Lock()
 	m.next++
@@ -244,7 +241,7 @@ func (m *Mover) learn(ctx context.Context) {
 	for {
 		m.learnOnce(ctx)
 		pause := learnEvery
-		if m.o.Everybody != nil && m.curious() {
+		if m.curious() {
 			pause = min(m.o.Tick/4, learnAll/time.Duration(len(m.o.Everybody())+1))
 		}
 		select {

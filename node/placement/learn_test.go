@@ -66,7 +66,7 @@ func TestMoverLearnsBeforeItPlans(t *testing.T) {
 		peers := map[ring.NodeID]Replica{"b": other, "c": away}
 		var planned atomic.Int32
 		var log bytes.Buffer
-		m := NewMover(Options{
+		m := newMover(Options{
 			Self: "a", Partitions: 64, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Configuration: own.Configuration,
 			Adopt: func(p ring.Partition, c ring.Configuration) { own.Adopt(p, c) },
 			Peer:  func(id ring.NodeID) Replica { return peers[id] },
@@ -109,7 +109,7 @@ func TestNothingMovesBesideAnOlderBuild(t *testing.T) {
 		older.old.Store(true)
 		peers := map[ring.NodeID]Replica{"b": older, "c": other}
 		var planned atomic.Int32
-		m := NewMover(Options{
+		m := newMover(Options{
 			Self: "a", Partitions: 64, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Configuration: own.Configuration,
 			Adopt:     func(p ring.Partition, c ring.Configuration) { own.Adopt(p, c) },
 			Peer:      func(id ring.NodeID) Replica { return peers[id] },
@@ -164,7 +164,7 @@ func TestLearnAsksOnlyWhereEpochsDiffer(t *testing.T) {
 		}
 		raise(other.table, c.ahead)
 		raise(own, c.behind)
-		m := NewMover(Options{
+		m := newMover(Options{
 			Self: "a", Partitions: partitions, Configuration: own.Configuration, Timeout: time.Second,
 			Adopt: func(p ring.Partition, c ring.Configuration) { own.Adopt(p, c) },
 			Peer:  func(ring.NodeID) Replica { return other },
@@ -213,7 +213,7 @@ func TestNewerRefusesNonsense(t *testing.T) {
 }
 
 func TestAdoptAllRefusesNonsense(t *testing.T) {
-	m := NewMover(Options{Partitions: 64, Adopt: func(ring.Partition, ring.Configuration) {}})
+	m := newMover(Options{Partitions: 64, Adopt: func(ring.Partition, ring.Configuration) {}})
 	good := func(p uint32) []byte {
 		enc := AppendConfiguration(nil, ring.Configuration{Epoch: 2, Members: []ring.NodeID{"a"}})
 		b := binary.LittleEndian.AppendUint32(nil, p)

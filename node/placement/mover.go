@@ -15,8 +15,8 @@ import (
 
 	"kai/node/flight"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract"
 	"kai/node/internal/contract/replicas"
+	"kai/node/internal/storage/basefile"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -29,7 +29,7 @@ type Replica interface {
 	Healthy() bool
 }
 
-// Local is this node's own replica.
+// Local is this node's own replica. *replica.Replica implements it.
 type Local interface {
 	// Learn stores a record that another replica holds, unless there is a newer state here. It may
 	// wait for the disk before it returns; the call's completion hears when it is staged and durable.
@@ -37,9 +37,10 @@ type Local interface {
 	// Pulled, MarkPulled: see replica.Replica.
 	Pulled(p ring.Partition, epoch uint32) bool
 	MarkPulled(p ring.Partition, epoch uint32, fence record.Ballot, done func(error))
+	basefile.Receiver
 }
 
-// Options of NewMover.
+// Options of NewMover. Every function is required, unless its comment says otherwise.
 type Options struct {
 	Self       ring.NodeID
 	Partitions int
@@ -54,50 +55,48 @@ type Options struct {
 	// Decide makes value the value of key, unless it has one, and tells the value that it has then, for
 	// good: one register of the cluster. Its errors mean: not known, ask again.
 	Decide func(ctx context.Context, key, value []byte) (chosen []byte, err error)
-	// Renew has the state of key, of a partition that this node holds, accepted anew by a write quorum at a ballot of today, and reports whether that is certain;
-	// nil in tests. It blocks.
+	// Renew has the state of key, of a partition that this node holds, accepted anew by a write quorum at a ballot of today, and reports whether that is certain.
+	// It blocks.
 	Renew func(key []byte) bool
 	// Plan says which nodes should hold each partition, by preference, given the configurations of now (the
 	// mover's memory, valid until it returns); nil if that is not this node's to say, or all is well. One node should plan at a time, because plans of
-	// nodes that see different things would undo each other's; that is all that hangs on it.
+	// nodes that see different things would undo each other's; that is all that hangs on it. Plan is nil in simulations that
+	// choose the moves themselves.
 	Plan func(current []ring.Configuration) [][]ring.NodeID
 	// Gone tells, since the last Plan that answered, whether a node is to hold nothing: a move to it is
-	// taken back. nil: no node is.
+	// taken back.
 	Gone func(ring.NodeID) bool
-	// Full tells, likewise, whether it can take no more than it holds, since it has no room, or is away: a move that brings it a partition is taken back, too. nil: no node is.
+	// Full tells, likewise, whether it can take no more than it holds, since it has no room, or is away: a move that brings it a partition is taken back, too.
 	Full func(ring.NodeID) bool
-	// DiskFull reports whether a node says that its disk is full. Unlike Full, it needs no plan. It may be nil.
+	// DiskFull reports whether a node says that its disk is full. Unlike Full, it needs no plan.
 	DiskFull func(ring.NodeID) bool
 	// Everybody is the nodes that are told of new configurations beside those concerned, so that each
-	// can plan, and asked for those they know; nil for nobody.
+	// can plan, and asked for those they know.
 	Everybody func() []ring.NodeID
 	// ReadSnapshot supplies a new member with records, so that peers send only what has changed. It may be nil.
 	ReadSnapshot SnapshotReader
-	// Preload is ReadSnapshot without the cut, so peers send every leaf that has changed in full. It is used only if
-	// ReadSnapshot is nil.
-	Preload func(ctx context.Context, p ring.Partition, purged record.Ballot, take func(key, enc []byte) error) error
 	// Moves bounds the partitions that move at a time.
 	Moves int
 	// Pacer of what is taken over; nil for none.
 	Pacer *Pacer
-	// Unthrottled reports whether a partition must be pulled without waiting for the Pacer. It may be nil.
+	// Unthrottled reports whether a partition must be pulled without waiting for the Pacer.
 	Unthrottled func(ring.Partition) bool
-	// Unavailable hints that the cluster could not load a partition from its initial snapshot. It may be nil.
+	// Unavailable hints that the cluster could not load a partition from its initial snapshot.
 	Unavailable func(ring.Partition) bool
 	// JoinUnloaded reports whether that still holds at the joint configuration c. If so, and if this node is a new
 	// member, it has durably withheld the partition. Unavailable requires it.
 	JoinUnloaded func(ctx context.Context, p ring.Partition, c ring.Configuration) (bool, error)
 	// Pressing reports whether moving a partition restores its redundancy or must meet a deadline. Such a move does
-	// not yield to clients or wait for other moves, but keeps to the Pacer's highest rate. It may be nil.
+	// not yield to clients or wait for other moves, but keeps to the Pacer's highest rate.
 	Pressing func(ring.Partition) bool
-	// Backlogged reports whether the local store asks bulk writers to wait. It may be nil.
+	// Backlogged reports whether the local store asks bulk writers to wait.
 	Backlogged func() bool
 	// Timeout of one message.
 	Timeout time.Duration
 	// Tick is how often to look for something to do.
 	Tick time.Duration
 	// Changed returns a channel that is closed at the next change of the nodes that Plan sees. With it, a mover that has
-	// long had nothing to do looks only every few ticks. It may be nil.
+	// long had nothing to do looks only every few ticks. With a nil channel, it looks at every tick.
 	Changed func() <-chan struct{}
 	Logger  *slog.Logger
 }
@@ -107,7 +106,6 @@ type Options struct {
 // one at any moment: another finishes (DESIGN.md). Safe for concurrent use.
 type Mover struct {
 	o       Options
-	local   contract.Receiver // o.Local, completed
 	mu      sync.Mutex
 	busy    map[ring.Partition]bool          // driven here
 	pulls   map[ring.Partition]bool          // pulled here
@@ -151,8 +149,7 @@ type Mover struct {
 
 // NewMover makes a mover; it starts nothing.
 func NewMover(o Options) *Mover {
-	local := o.adapt()
-	return &Mover{o: o, local: local, yielding: newWindow(), hurried: newWindow(), ended: map[ring.Partition]uint32{},
+	return &Mover{o: o, yielding: newWindow(), hurried: newWindow(), ended: map[ring.Partition]uint32{},
 		busy: map[ring.Partition]bool{}, pulls: map[ring.Partition]bool{}, undone: map[ring.Partition]bool{},
 		failing: map[ring.Partition]setback{}, blocked: map[ring.Partition]setback{},
 		gathers: map[ring.Partition]*gathering{},
@@ -176,7 +173,7 @@ func (m *Mover) Run(ctx context.Context) error {
 	defer tick.Stop()
 	m.tasks.Go(func() { m.learn(ctx) })
 	m.lookAtAll(ctx)
-	for idle, changed := 0, m.changed(); ; {
+	for idle, changed := 0, m.o.Changed(); ; {
 		m.start(ctx)
 		ticks := tick.C
 		if idle >= restAfter && changed != nil {
@@ -188,7 +185,7 @@ func (m *Mover) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			changed = m.changed()
+			changed = m.o.Changed()
 		case <-m.wake:
 			m.lookAtWoken(ctx)
 		case <-ticks:
@@ -209,13 +206,6 @@ func (m *Mover) Run(ctx context.Context) error {
 
 // After restAfter ticks without work or news, a mover looks only every restTicks.
 const restAfter, restTicks = 25, 5
-
-func (m *Mover) changed() <-chan struct{} {
-	if m.o.Changed == nil {
-		return nil
-	}
-	return m.o.Changed()
-}
 
 func (m *Mover) lookAtAll(ctx context.Context) {
 	m.mu.Lock()
@@ -342,7 +332,7 @@ func (m *Mover) plan(ctx context.Context) {
 			m.retries[ring.Partition(p)] = target
 		case m.isCritical(c):
 			m.critical[ring.Partition(p)] = target
-		case len(c.Members) < len(target), m.o.Gone != nil && slices.ContainsFunc(c.Members, m.o.Gone):
+		case len(c.Members) < len(target), slices.ContainsFunc(c.Members, m.o.Gone):
 			m.urgent[ring.Partition(p)] = target
 		default:
 			m.todo[ring.Partition(p)] = target
@@ -390,7 +380,7 @@ func anyOf(planned map[ring.Partition][]ring.NodeID, is func(ring.Partition) boo
 
 // isCritical reports whether a member is leaving and the healthy members that stay are no quorum.
 func (m *Mover) isCritical(c ring.Configuration) bool {
-	if m.o.Gone == nil || !slices.ContainsFunc(c.Members, m.o.Gone) {
+	if !slices.ContainsFunc(c.Members, m.o.Gone) {
 		return false
 	}
 	staying := func(id ring.NodeID) bool { return !m.o.Gone(id) && m.healthy(id) }

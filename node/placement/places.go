@@ -73,19 +73,18 @@ func (m *Mover) inVain(c ring.Configuration) bool {
 	if m.precedesRepair(c, away) {
 		return true
 	}
-	gone := func(id ring.NodeID) bool { return m.o.Gone != nil && m.o.Gone(id) }
-	replaced := func(id ring.NodeID) bool { return !slices.Contains(c.Next, id) && gone(id) }
+	replaced := func(id ring.NodeID) bool { return !slices.Contains(c.Next, id) && m.o.Gone(id) }
 	return slices.ContainsFunc(c.Next, func(id ring.NodeID) bool {
 		if slices.Contains(c.Members, id) {
-			return gone(id) && !slices.ContainsFunc(c.Members, replaced)
+			return m.o.Gone(id) && !slices.ContainsFunc(c.Members, replaced)
 		}
-		return gone(id) || m.o.Full(id)
+		return m.o.Gone(id) || m.o.Full(id)
 	})
 }
 
 // precedesRepair reports whether the move c keeps a member that is down, and replaces only members that could stay.
 func (m *Mover) precedesRepair(c ring.Configuration, down func(ring.NodeID) bool) bool {
-	if len(c.Next) != len(c.Members) || m.o.Gone == nil {
+	if len(c.Next) != len(c.Members) {
 		return false
 	}
 	dropped := without(c.Members, c.Next)

@@ -27,17 +27,6 @@ type SnapshotReader func(
 	ctx context.Context, p ring.Partition, purged record.Ballot, take func(cut time.Time, key, enc []byte) error,
 ) error
 
-// withoutCut adapts Options.Preload.
-func withoutCut(
-	read func(context.Context, ring.Partition, record.Ballot, func(key, enc []byte) error) error,
-) SnapshotReader {
-	return func(
-		ctx context.Context, p ring.Partition, purged record.Ballot, take func(time.Time, []byte, []byte) error,
-	) error {
-		return read(ctx, p, purged, func(key, enc []byte) error { return take(time.Time{}, key, enc) })
-	}
-}
-
 // preloaded is how far a pull has come. A preload is tried once for each epoch.
 type preloaded struct {
 	epoch uint32

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kai/node/internal/contract/replicas"
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/replica"
@@ -47,6 +48,14 @@ func (*memoryDisk) PeekBallot(ring.Partition, uint64, []byte) (record.Ballot, ui
 func (d *memoryDisk) Put(_ ring.Partition, _ uint64, key, enc []byte, done interface{ Committed(error) }) {
 	d.mu.Lock()
 	d.records[string(key)], d.sorted = bytes.Clone(enc), nil
+	d.mu.Unlock()
+	done.Committed(nil)
+}
+
+func (d *memoryDisk) Purge(_ ring.Partition, _ uint64, key []byte, done interface{ Committed(error) }) {
+	d.mu.Lock()
+	delete(d.records, string(key))
+	d.sorted = nil
 	d.mu.Unlock()
 	done.Committed(nil)
 }
@@ -151,14 +160,16 @@ func pullAfterPreload(
 			t.Fatal(err)
 		}
 		r := replica.New(replica.Options{
-			Self: id, Storage: disk, Journal: disk, Fence: clock, Configurations: table, Partitions: 1,
+			Self: id, Storage: storagetest.On(disk), Journal: disk,
+			Fence: clock, Configurations: table, Partitions: 1,
 			PromiseSlots: 256, Refused: func(error) bool { return false }, Wall: time.Now, Logger: logger,
+			Clock: time.Now, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 		})
 		if peers[id] = (countingPeer{r, protocol, &sent, &pages}); id != "a" {
 			r.MarkPulled(0, 1, fence, func(error) {}) // sets the purge fence
 		}
 	}
-	m := NewMover(Options{
+	m := newMover(Options{
 		Self: "a", Partitions: 1, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Local: peers["a"].Replica,
 		Configuration: table.Configuration, Peer: func(id ring.NodeID) Replica { return peers[id] },
 		Renew: func([]byte) bool { return true }, Timeout: time.Second, Logger: logger,

@@ -44,6 +44,7 @@ func (s *source) Send(call *message.Call) {
 
 // taker is this node's replica.
 type taker struct {
+	oneByOne
 	source
 	pulled atomic.Int32
 	busy   atomic.Int32 // so many records are refused first
@@ -82,7 +83,7 @@ func TestPullAsksAgain(t *testing.T) {
 			b, others := &source{first: c.first, sick: c.sick}, []*source{{}, {}}
 			self := &taker{}
 			peers := map[ring.NodeID]Replica{"a": self, "b": b, "c": others[0], "d": others[1]}
-			m := NewMover(Options{
+			m := newMover(Options{
 				Self: "a", Partitions: 1, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Local: self,
 				Configuration: func(ring.Partition) ring.Configuration { return joint },
 				Peer:          func(id ring.NodeID) Replica { return peers[id] },
@@ -103,7 +104,7 @@ func TestPullAsksAgain(t *testing.T) {
 func TestPageIsStoredLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		self := &taker{}
-		m := NewMover(Options{Self: "a", Partitions: 1, Local: self, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
+		m := newMover(Options{Self: "a", Partitions: 1, Local: self, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
 		key := []byte("key")
 		page, _ := message.AppendRow(message.BeginPage(nil), key, record.Append(nil, key, &record.Record{Kind: record.Value, Version: 1, CAS: 1}))
 		rows, _, _ := replicas.ParsePage(page)

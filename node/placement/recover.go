@@ -210,10 +210,7 @@ func (m *Mover) gatherFrom(ctx context.Context, p ring.Partition, epoch uint32, 
 
 // tellAll tells c to its members, to others, and to everybody who is to be told.
 func (m *Mover) tellAll(p ring.Partition, c ring.Configuration, others ...[]ring.NodeID) {
-	told := slices.Concat(c.Members, c.Next, slices.Concat(others...))
-	if m.o.Everybody != nil {
-		told = append(told, m.o.Everybody()...)
-	}
+	told := slices.Concat(c.Members, c.Next, slices.Concat(others...), m.o.Everybody())
 	slices.Sort(told)
 	for _, id := range slices.Compact(told) {
 		if id != m.o.Self {

@@ -21,7 +21,7 @@ type paperCluster struct {
 
 func newPaperCluster(zones ...string) *paperCluster {
 	c := &paperCluster{current: make([]ring.Configuration, 32)}
-	c.Sightings = NewSightings(SightingsOptions{
+	c.Sightings = newSightings(SightingsOptions{
 		Self: "n0", ReplaceAfter: time.Minute, Logger: slog.New(slog.DiscardHandler),
 		Founding: ring.Founding{Partitions: len(c.current), VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}},
 		View:     func() *ring.View { return &c.view },
@@ -122,7 +122,7 @@ func TestForecastOmitsPostponedReorders(t *testing.T) {
 }
 
 func TestOptionalMoveIsUndoneForARepair(t *testing.T) {
-	m := NewMover(Options{
+	m := newMover(Options{
 		Gone: func(id ring.NodeID) bool { return id == "leaving" },
 		Full: func(id ring.NodeID) bool { return id == "away" || id == "full" },
 		Peer: func(id ring.NodeID) Replica { return &source{sick: id == "away" || id == "restarting"} },

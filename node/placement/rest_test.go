@@ -15,7 +15,7 @@ func TestIdleMoverRestsUntilTheViewChanges(t *testing.T) {
 		const tick = 200 * time.Millisecond
 		var plans atomic.Int64
 		changed := make(chan struct{})
-		m := NewMover(Options{
+		m := newMover(Options{
 			Self: "a", Partitions: 1, Quorum: ring.Quorum{N: 1, R: 1, W: 1}, Moves: 1, Tick: tick,
 			Logger:    slog.New(slog.DiscardHandler),
 			Everybody: func() []ring.NodeID { return nil },

@@ -46,11 +46,11 @@ type SightingsOptions struct {
 	View func() *ring.View
 	// ReplaceAfter is how long a node is not seen before others are to hold what it held.
 	ReplaceAfter time.Duration
-	// Leaves tells whether this node is to hold nothing even if that leaves partitions with fewer replicas; nil: it is not.
+	// Leaves tells whether this node is to hold nothing even if that leaves partitions with fewer replicas.
 	Leaves func() bool
-	// Departed reports whether a node that is missing from View stopped cleanly. It may be nil.
+	// Departed reports whether a node that is missing from View stopped cleanly.
 	Departed func(ring.NodeID) bool
-	// Held counts the partitions of a node. It may be nil.
+	// Held counts the partitions of a node.
 	Held   func(ring.NodeID) int
 	Logger *slog.Logger
 }
@@ -78,7 +78,7 @@ func (s *Sightings) note(view *ring.View, now time.Time) {
 	for _, info := range view.Nodes {
 		if info.Alive {
 			// Plans pause until a new node has answered, and another planner may have given it partitions by then.
-			if _, met := s.met[info.ID]; !met && s.o.Held != nil && s.o.Held(info.ID) == 0 {
+			if _, met := s.met[info.ID]; !met && s.o.Held(info.ID) == 0 {
 				s.empty[info.ID] = now
 			}
 			s.last[info.ID], s.met[info.ID] = now, info
@@ -187,7 +187,7 @@ func (s *Sightings) Plan(current []ring.Configuration) [][]ring.NodeID {
 	nodes, least := s.Able(now, view, current)
 	changes, substitutes := allowedChanges(len(nodes) >= least), true
 	switch stay := s.staying(view); {
-	case s.o.Leaves != nil && s.o.Leaves() && len(stay) < least: // nobody else plans so; and who is away may come back too late
+	case s.o.Leaves() && len(stay) < least: // nobody else plans so; and who is away may come back too late
 		nodes, substitutes = stay, false
 		changes = func(c ring.Configuration, _ []ring.NodeID) bool { return slices.Contains(c.Members, s.o.Self) }
 	case !first(view, s.o.Self):

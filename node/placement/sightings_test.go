@@ -13,7 +13,7 @@ import (
 // or a founder that is long gone.
 func TestNothingMovesToTheDead(t *testing.T) {
 	now := time.Now()
-	s := NewSightings(SightingsOptions{Self: "e", ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 4, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "gone"}}}})
+	s := newSightings(SightingsOptions{Self: "e", ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 4, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "gone"}}}})
 	s.born = now
 	view := &ring.View{Nodes: []ring.NodeInfo{
 		{Node: ring.Node{ID: "a"}, Alive: true}, {Node: ring.Node{ID: "b"}, Alive: true, Slot: 1}, {Node: ring.Node{ID: "dead"}, Slot: 4},
@@ -51,7 +51,7 @@ func TestNothingMovesToTheDead(t *testing.T) {
 // A full node stays where it is. What can only go to it stays, too.
 func TestNothingMovesToTheFull(t *testing.T) {
 	now := time.Now()
-	s := NewSightings(SightingsOptions{Self: "a", ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 8, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "d"}}}})
+	s := newSightings(SightingsOptions{Self: "a", ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 8, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "d"}}}})
 	view := &ring.View{Nodes: []ring.NodeInfo{
 		{Node: ring.Node{ID: "a"}, Alive: true}, {Node: ring.Node{ID: "b"}, Alive: true, Slot: 1},
 		{Node: ring.Node{ID: "c"}, Alive: true, Slot: 2, Full: true}, {Node: ring.Node{ID: "d"}, Alive: true, Slot: 3, Draining: true},
@@ -79,7 +79,7 @@ func TestNothingMovesToTheFull(t *testing.T) {
 
 // A node that leaves is not kept because another one is dead: what would go to that one goes to the living.
 func TestTheDeadHoldUpNobodyWhoLeaves(t *testing.T) {
-	s := NewSightings(SightingsOptions{ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 2, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}}})
+	s := newSightings(SightingsOptions{ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 2, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}}})
 	view := &ring.View{}
 	for i, id := range []ring.NodeID{"b", "c", "dead", "f", "leaves"} {
 		view.Nodes = append(view.Nodes, ring.NodeInfo{Node: ring.Node{ID: id}, Alive: id != "dead", Draining: id == "leaves", Slot: i})
@@ -99,7 +99,7 @@ func TestWhoIsAskedBeforePlans(t *testing.T) {
 			{Node: ring.Node{ID: "a"}, Alive: true, ClusterID: "ours"}, {Node: ring.Node{ID: "b"}, Alive: true, Slot: 1, ClusterID: "ours"}, {Node: ring.Node{ID: "dead"}, Slot: 2, ClusterID: "ours"},
 			{Node: ring.Node{ID: "joins"}, Alive: true, Slot: -1, ClusterID: "ours"}, {Node: ring.Node{ID: "stuck"}, Alive: true, Slot: -1},
 		}}
-		s := NewSightings(SightingsOptions{Self: "a", ReplaceAfter: time.Minute, Founding: ring.Founding{ClusterID: "ours"}, View: func() *ring.View { return view }})
+		s := newSightings(SightingsOptions{Self: "a", ReplaceAfter: time.Minute, Founding: ring.Founding{ClusterID: "ours"}, View: func() *ring.View { return view }})
 		s.Look(time.Now())
 		time.Sleep(time.Hour)
 		if got := s.Alive(); !slices.Equal(got, []ring.NodeID{"a", "b"}) {
@@ -119,7 +119,7 @@ func TestTooFewStay(t *testing.T) {
 		want []ring.NodeID
 	}{{"leaves", true, []ring.NodeID{"a", "b"}}, {"leaves", false, nil}, {"a", false, nil}} {
 		view := &ring.View{Nodes: []ring.NodeInfo{{Node: ring.Node{ID: "a"}, Alive: true}, {Node: ring.Node{ID: "b"}, Alive: true, Slot: 1}, {Node: ring.Node{ID: "leaves"}, Alive: true, Slot: 2, Draining: true}}}
-		s := NewSightings(SightingsOptions{Self: c.self, View: func() *ring.View { return view }, Leaves: func() bool { return c.goes },
+		s := newSightings(SightingsOptions{Self: c.self, View: func() *ring.View { return view }, Leaves: func() bool { return c.goes },
 			ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 1, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}}})
 		members := []ring.NodeID{"a", "leaves", "b"}
 		lists := s.Plan([]ring.Configuration{{Epoch: 1, Members: members}})
@@ -135,7 +135,7 @@ func TestTooFewStay(t *testing.T) {
 // Who has to leave cannot wait until a node that died a moment ago comes back, or is given up.
 func TestWhoLeavesAwaitsNoDead(t *testing.T) {
 	view := &ring.View{Nodes: []ring.NodeInfo{{Node: ring.Node{ID: "a"}, Alive: true}, {Node: ring.Node{ID: "b"}, Alive: true, Slot: 1}, {Node: ring.Node{ID: "dead"}, Slot: 2}, {Node: ring.Node{ID: "leaves"}, Alive: true, Slot: 3, Draining: true}}}
-	s := NewSightings(SightingsOptions{Self: "leaves", View: func() *ring.View { return view }, Leaves: func() bool { return true },
+	s := newSightings(SightingsOptions{Self: "leaves", View: func() *ring.View { return view }, Leaves: func() bool { return true },
 		ReplaceAfter: time.Hour, Founding: ring.Founding{Partitions: 2, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}}})
 	lists := s.Plan([]ring.Configuration{{Epoch: 1, Members: []ring.NodeID{"a", "dead", "leaves"}}, {Epoch: 1, Members: []ring.NodeID{"a", "b", "dead"}}})
 	if len(lists) != 2 || !slices.Equal(slices.Sorted(slices.Values(lists[0])), []ring.NodeID{"a", "b"}) || !slices.Equal(lists[1], []ring.NodeID{"a", "b", "dead"}) {
@@ -148,7 +148,7 @@ func TestWhoLeavesAwaitsNoDead(t *testing.T) {
 func TestTooFewTakeWhatOneHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		view := &ring.View{Nodes: []ring.NodeInfo{{Node: ring.Node{ID: "a"}, Alive: true}, {Node: ring.Node{ID: "b"}, Alive: true, Slot: 1}, {Node: ring.Node{ID: "gone"}, Slot: 2}}}
-		s := NewSightings(SightingsOptions{Self: "a", View: func() *ring.View { return view },
+		s := newSightings(SightingsOptions{Self: "a", View: func() *ring.View { return view },
 			ReplaceAfter: time.Minute, Founding: ring.Founding{Partitions: 3, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}}})
 		time.Sleep(time.Hour)
 		current := []ring.Configuration{{Epoch: 1, Members: []ring.NodeID{"a", "b", "gone"}}, {Epoch: 9, Members: []ring.NodeID{"b"}}, {Epoch: 1, Members: []ring.NodeID{"gone", "b"}}}
@@ -161,7 +161,7 @@ func TestTooFewTakeWhatOneHolds(t *testing.T) {
 
 // Whoever ended while it was handing over is replaced at once, and so it stays when gossip has forgotten it. When it comes back it is not leaving any more.
 func TestWhoHasLeftIsNotAwaited(t *testing.T) {
-	s := NewSightings(SightingsOptions{ReplaceAfter: time.Hour, Founding: ring.Founding{Partitions: 1, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}}})
+	s := newSightings(SightingsOptions{ReplaceAfter: time.Hour, Founding: ring.Founding{Partitions: 1, VNodes: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}}})
 	others := []ring.NodeInfo{{Node: ring.Node{ID: "a"}, Alive: true}, {Node: ring.Node{ID: "b"}, Alive: true, Slot: 1}, {Node: ring.Node{ID: "c"}, Alive: true, Slot: 2}}
 	leaver := ring.NodeInfo{Node: ring.Node{ID: "leaver"}, Slot: 3}
 	current := []ring.Configuration{{Epoch: 1, Members: []ring.NodeID{"a", "b", "leaver"}}}

@@ -12,7 +12,7 @@ func (s *Sightings) departed(id ring.NodeID, view *ring.View) bool {
 	if info, known := view.Find(id); known {
 		return !info.Alive && info.Left
 	}
-	return s.met[id].Left || s.o.Departed != nil && s.o.Departed(id)
+	return s.met[id].Left || s.o.Departed(id)
 }
 
 // superseded returns the members that stopped cleanly and whose replacement has arrived: a node that held nothing at

@@ -25,7 +25,7 @@ func TestWhatLacksReplicasComesFirst(t *testing.T) {
 			return ring.Configuration{Epoch: 1, Members: ids("a b d")}
 		}
 		var begun []int // how many members those had that began to move
-		m := NewMover(Options{
+		m := newMover(Options{
 			Self: "a", Partitions: partitions, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Configuration: conf, Moves: 1, Logger: slog.New(slog.DiscardHandler),
 			Peer:      func(ring.NodeID) Replica { return &source{} },
 			Everybody: func() []ring.NodeID { return nil },
@@ -61,7 +61,7 @@ func TestPlanForFormerMembersIsDropped(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			now := ring.Configuration{Epoch: 1, Members: ids("a")}
 			begun := 0
-			m := NewMover(Options{
+			m := newMover(Options{
 				Self: "a", Partitions: 1, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Configuration: func(ring.Partition) ring.Configuration { return now }, Moves: 1, Logger: slog.New(slog.DiscardHandler),
 				Peer:      func(ring.NodeID) Replica { return &source{} },
 				Everybody: func() []ring.NodeID { return nil },
@@ -89,7 +89,7 @@ func TestPressingMovesDoNotQueue(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			m := NewMover(Options{
+			m := newMover(Options{
 				Self: "a", Partitions: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Moves: moves,
 				Logger: slog.New(slog.DiscardHandler), Everybody: func() []ring.NodeID { return nil },
 				Configuration: func(p ring.Partition) ring.Configuration {

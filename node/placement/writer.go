@@ -57,8 +57,8 @@ func (m *Mover) newWriter(kind message.Kind, p ring.Partition, epoch uint32) *wr
 
 // reserve waits until the store and the window have room for another page.
 func (w *writer) reserve(ctx context.Context) error {
-	if backlogged := w.m.o.Backlogged; backlogged != nil && w.window == w.m.yielding {
-		for until := time.Now().Add(maxBacklogWait); backlogged() && time.Now().Before(until); {
+	if w.window == w.m.yielding {
+		for until := time.Now().Add(maxBacklogWait); w.m.o.Backlogged() && time.Now().Before(until); {
 			time.Sleep(askPause)
 		}
 	}
@@ -77,7 +77,7 @@ func (w *writer) reserve(ctx context.Context) error {
 
 // useFiles sends the small records of a whole partition, which has at least so many bytes, to base files if possible.
 func (w *writer) useFiles(ctx context.Context, bytes int) {
-	w.files = w.m.local.Receive(ctx, w.request.Partition, w.request.Epoch, bytes)
+	w.files = w.m.o.Local.Receive(ctx, w.request.Partition, w.request.Epoch, bytes)
 }
 
 // divert adds rows to the base files, and returns those that they do not take.

@@ -22,6 +22,7 @@ const (
 
 // slowCopy is both the source of a copy and the local replica. Fetches and commits take time.
 type slowCopy struct {
+	oneByOne
 	taker
 	records, size int
 
@@ -63,7 +64,7 @@ func (c *slowCopy) Learn(call *message.Call) {
 // run copies partitions concurrently, and returns how long that took.
 func (c *slowCopy) run(t *testing.T, partitions int, backlogged func() bool) time.Duration {
 	joint := ring.Configuration{Epoch: 2, Members: ids("b"), Next: ids("a")}
-	m := NewMover(Options{
+	m := newMover(Options{
 		Self: "a", Local: c, Timeout: time.Second, Backlogged: backlogged, Logger: slog.New(slog.DiscardHandler),
 		Configuration: func(ring.Partition) ring.Configuration { return joint },
 		Peer:          func(ring.NodeID) Replica { return c },

@@ -14,7 +14,7 @@ import (
 
 // lagging is a link with a backlog.
 type lagging struct {
-	Replica
+	Link
 	healthy bool
 	backlog time.Duration
 }
@@ -40,11 +40,12 @@ func TestPressure(t *testing.T) {
 		"this node and another are behind": {lasting, ready, true, Backlogged, Backlogged},
 	} {
 		bubble(t, func(t *testing.T) {
-			co := New(Options{Timeout: timeout, StickyKeys: 64, Backlogged: func() bool { return c.local }})
-			links := map[ring.NodeID]Replica{"a": ready, "b": c.b, "c": c.c}
+			co := New(options())
+			co.opts.Backlogged = func() bool { return c.local }
+			links := map[ring.NodeID]Link{"b": c.b, "c": c.c}
 			conf := []ring.Configuration{{Epoch: 1, Members: ids[:3]}}
-			link := func(id ring.NodeID) Replica { return links[id] }
-			co.SetRoutes(NewRoutes(conf, ring.Quorum{N: 3, R: 2, W: 2}, "a", link))
+			link := func(id ring.NodeID) Link { return links[id] }
+			co.SetRoutes(NewRoutes(conf, ring.Quorum{N: 3, R: 2, W: 2}, "a", &fake{healthy: true}, link))
 			first := co.Pressure(key)
 			time.Sleep(timeout)
 			if later := co.Pressure(key); first != c.first || later != c.later {

@@ -66,7 +66,7 @@ type localBacklog struct {
 // age returns for how long the backlog has been seen, or 0 if there is none. backlogged may be nil.
 func (b *localBacklog) age(backlogged func() bool) time.Duration {
 	since := b.since.Load()
-	if backlogged == nil || !backlogged() {
+	if !backlogged() {
 		if since != 0 {
 			b.since.Store(0)
 		}

@@ -47,8 +47,8 @@ func (c *Coordinator) compareLeaves(ctx context.Context) {
 	for some := range slices.Chunk(due, comparedTogether) {
 		gatherSums(ctx, some, probeEvery)
 		for _, x := range some {
-			if local := x.g.members[x.g.self].local; local != nil && x.sums[x.g.self] != nil {
-				local.ConfirmLeaves(x.p, x.contact, x.agreed)
+			if x.sums[x.g.self] != nil {
+				x.g.members[x.g.self].local.ConfirmLeaves(x.p, x.contact, x.agreed)
 			}
 			x.sums = nil
 		}

@@ -85,9 +85,6 @@ type probed struct {
 // probe renews or drops the contact of each local partition. A contact needs an answer from every live member, because
 // any of them may coordinate writes. Those that serve the partition must include this node and both quorums.
 func (c *Coordinator) probe(ctx context.Context, routes *Routes, view *ring.View, keys [][]byte) {
-	if c.opts.Confirmed == nil {
-		return
-	}
 	pr := probing{c, routes, clock.Now(), make([]mask, routes.len), make([]mask, routes.len)}
 	nodes, shared := pr.plan(view)
 	var calls replicas.Calls[probed]

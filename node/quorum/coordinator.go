@@ -29,14 +29,14 @@ type Stamps interface {
 	Observe(p ring.Partition, s record.Stamp) bool
 }
 
-// Options of New.
+// Options of New. Every function and table is required, unless its comment says otherwise.
 type Options struct {
 	// Slot of this node in ballots and versions; SetSlot changes it.
 	Slot   uint16
 	Stamps Stamps
 	// Wall tells the time for timestamps and lineage; deadlines go by the monotonic clock.
 	Wall func() time.Time
-	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
+	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped.
 	Clock func() time.Time
 	// Timeout of a request: what is undecided then is answered as unavailable or unknown. If Beat is called, a client's
 	// request whose quorum is alive but slow gets up to four timeouts more, and at most 7 s more.
@@ -54,32 +54,32 @@ type Options struct {
 	// Adopt hears of newer configurations that replicas reported. It must not block, and calls
 	// SetRoutes in the end.
 	Adopt func(ring.Partition, ring.Configuration)
-	// LocalEra is the era that this node's replica has stored. It may be nil if the cluster is never flushed.
+	// LocalEra is the era that this node's replica has stored.
 	LocalEra func() uint32
 	// Hinter, if not nil, hears of replicas that missed a write.
 	Hinter Hinter
-	// Backlogged, if not nil, reports that this node's store wants bulk writers to wait: see Pressure.
+	// Backlogged reports that this node's store wants bulk writers to wait: see Pressure.
 	Backlogged func() bool
 	// Flights, if not nil, keeps what became of requests that were slow, failed, or found replicas that differ.
 	Flights *flight.Recorder
-	// Pace, if not nil, is where the coordinator keeps the speed of the replicas, for a Kai node to share.
+	// Pace is where the coordinator keeps the speed of the replicas, which other components read.
 	Pace *pace.Table
-	// Confirmed is shared with the local replica. If it is nil, that replica never answers alone.
+	// Confirmed is shared with the local replica.
 	Confirmed *confirmed.Table
-	// Upgraded reports whether every node knows takeovers and ordered batches. The default is never.
+	// Upgraded reports whether every node knows takeovers and ordered batches.
 	Upgraded func() bool
-	// Touches reports whether every node takes proposals that leave out an unchanged value. The default is never.
+	// Touches reports whether every node takes proposals that leave out an unchanged value.
 	Touches func() bool
 	// TouchBytes is the size from which such a value is left out; 0 for 64 bytes.
 	TouchBytes int
-	// Votes reports whether every node sends and counts votes. The default is never.
+	// Votes reports whether every node sends and counts votes.
 	Votes func() bool
-	// Yields reports whether every node knows the rule for late writes. The default is never. Clocks and Arrivals hold
-	// the rule's evidence, and are shared with the links and the local replica.
+	// Yields reports whether every node knows the rule for late writes. Clocks and Arrivals hold the rule's evidence,
+	// and are shared with the links and the local replica.
 	Yields   func() bool
 	Clocks   *arrival.Clocks
 	Arrivals *arrival.Table
-	// Peer returns the way to the node with that ID, for votes. It may return nil, and must not keep id.
+	// Peer returns the way to the node with that ID, for votes. It must not keep id.
 	Peer func(id []byte) Replica
 }
 
@@ -148,7 +148,6 @@ type Counters struct {
 
 // New makes a coordinator without routes: until SetRoutes everything is unavailable.
 func New(opts Options) *Coordinator {
-	opts.adapt()
 	opts.TouchBytes = cmp.Or(opts.TouchBytes, 64)
 	c := &Coordinator{opts: opts}
 	c.SetSlot(opts.Slot)

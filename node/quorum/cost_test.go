@@ -33,7 +33,7 @@ func (w workload) warm(t testing.TB, flights func() *flight.Recorder) (execute f
 		nd.opts.Flights = flights()
 	}
 	s := r.nodes[w.node].Session()
-	s.SetCaller(&caller.Caller{})
+	s.caller = &caller.Caller{}
 	ops, results := make([]record.Op, w.batch), make([]record.Result, w.batch)
 	for i := range ops {
 		ops[i] = record.Op{Kind: record.Set, Key: fmt.Append(nil, "key", i), Value: make([]byte, 100)}

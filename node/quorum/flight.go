@@ -6,7 +6,6 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/contract/caller"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -186,9 +185,6 @@ func disown(steps []flight.Step) {
 		steps[i].Span = 0
 	}
 }
-
-// SetCaller tells the session which client it serves. Without one, its requests are recorded as internal.
-func (s *Session) SetCaller(c *caller.Caller) { s.caller = c }
 
 // begin returns the context of op, which starts with the segment. It is zero for most requests.
 func (s *Session) begin(op *record.Op) flight.Context {

@@ -161,6 +161,7 @@ func newHandoff(t *testing.T, maxHints int) *handoff {
 				return h.nodes[i].wires[slices.Index(ids, id)]
 			},
 			Chosen: nd.Chosen, Rewrite: nd.Rewrite, Local: nd.replica, Hints: hints,
+			Hinted:  nd.opts.Confirmed.Drop,
 			Timeout: timeout, Pause: time.Hour, Rest: 1, Logger: slog.New(slog.DiscardHandler),
 		})
 		h.hints, h.repairers = append(h.hints, hints), append(h.repairers, nd.repairer)

@@ -86,7 +86,7 @@ func (o *readOp) startNearest(s *Session) bool {
 	n.asked, o.valued = n.replica, i
 	o.asked |= n.replica
 	o.refs.Add(1)
-	if o.here = i == g.self && m.local != nil; !o.here {
+	if o.here = i == g.self; !o.here {
 		s.ask(o, i, false)
 	}
 	return true

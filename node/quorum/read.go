@@ -99,7 +99,7 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, s
 		if i < 0 {
 			break
 		}
-		if i == g.self && !digest && g.members[i].local != nil {
+		if i == g.self && !digest {
 			o.here = true
 		} else {
 			s.ask(o, i, digest)
@@ -347,7 +347,7 @@ func (o *readOp) hedge(now time.Duration) {
 	if i, digest := o.next(true); i >= 0 {
 		o.c.counters.Hedges.Add(1)
 		for k := range o.g.members {
-			if slow.has(k) {
+			if slow.has(k) && k != o.g.self {
 				o.g.members[k].link.Hedged()
 			}
 		}

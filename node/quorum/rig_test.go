@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,7 +12,10 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/pace"
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/repair"
@@ -19,7 +23,7 @@ import (
 	"kai/node/ring"
 )
 
-// memory is a Storage and Journal that commits within Put.
+// memory is a storagetest.Disk and a Journal that commits within Put.
 type memory struct {
 	mu      sync.Mutex
 	records map[string][]byte
@@ -57,6 +61,13 @@ func (m *memory) Put(_ ring.Partition, _ uint64, key, enc []byte, done interface
 	} else {
 		m.records[string(key)] = bytes.Clone(enc)
 	}
+	m.mu.Unlock()
+	done.Committed(nil)
+}
+
+func (m *memory) Purge(_ ring.Partition, _ uint64, key []byte, done interface{ Committed(error) }) {
+	m.mu.Lock()
+	delete(m.records, string(key))
 	m.mu.Unlock()
 	done.Committed(nil)
 }
@@ -146,6 +157,19 @@ type rig struct {
 	conf  ring.Configuration
 }
 
+func (nd *node) era() uint32 { return nd.replica.Era() }
+
+func no() bool { return false }
+
+// options returns those of a coordinator at cluster version 1, without what ties it to a node.
+func options() Options {
+	return Options{
+		Wall: wall, Clock: wall, Timeout: timeout, MaxValue: 1 << 20, StickyKeys: 64, Pace: new(pace.Table),
+		Clocks: arrival.NewClocks(1), LocalEra: func() uint32 { return 0 }, Backlogged: no,
+		Upgraded: no, Touches: no, Votes: no, Yields: no,
+	}
+}
+
 // newRig founds n nodes; the first q.N of them are the replicas of every partition.
 func newRig(t testing.TB, n int, q ring.Quorum) *rig {
 	r := &rig{t: t, q: q, conf: ring.Configuration{Epoch: 1, Members: ids[:min(q.N, n)]}}
@@ -161,16 +185,19 @@ func newRig(t testing.TB, n int, q ring.Quorum) *rig {
 		nd.stamps.Fence = fence
 		contacts := confirmed.New(partitions)
 		nd.replica = replica.New(replica.Options{
-			Self: nd.id, Storage: nd.disk, Journal: nd.disk, Fence: fence, Configurations: &nd.table,
+			Self: nd.id, Storage: storagetest.On(nd.disk), Journal: nd.disk,
+			Fence: fence, Configurations: &nd.table,
 			EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 			Partitions:          partitions, PromiseSlots: 1024, Refused: func(error) bool { return false },
 			Wall: wall, Logger: slog.New(slog.DiscardHandler), Confirmed: contacts,
+			Clock: wall, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 		})
-		nd.Coordinator = New(Options{
-			Slot: uint16(i), Stamps: &nd.stamps, Wall: wall, Timeout: timeout, MaxValue: 1 << 20, StickyKeys: 64, Seed: uint64(i),
-			Adopt:   func(_ ring.Partition, c ring.Configuration) { nd.adopted = append(nd.adopted, c) },
-			Flights: flight.New(flight.Options{Slow: timeout / 20, Rate: 1 << 20}), Confirmed: contacts,
-		})
+		o := options()
+		o.Slot, o.Stamps, o.Seed, o.Confirmed, o.LocalEra = uint16(i), &nd.stamps, uint64(i), contacts, nd.era
+		o.Adopt = func(_ ring.Partition, c ring.Configuration) { nd.adopted = append(nd.adopted, c) }
+		o.Peer = func(id []byte) Replica { return nd.wires[slices.Index(ids, ring.NodeID(id))] }
+		o.Flights = flight.New(flight.Options{Slow: timeout / 20, Rate: 1 << 20})
+		nd.Coordinator = New(o)
 		r.nodes = append(r.nodes, nd)
 	}
 	for i := range r.nodes {
@@ -194,16 +221,13 @@ func (r *rig) adopt(i int, conf ring.Configuration) {
 // route gives node i routes by conf.
 func (r *rig) route(i int, conf ring.Configuration) {
 	nd := r.nodes[i]
-	nd.SetRoutes(NewRoutes([]ring.Configuration{conf, conf, conf, conf}, r.q, nd.id, func(id ring.NodeID) Replica {
-		for k, other := range r.nodes {
-			if w := nd.wires[k]; other.id == id && w.local {
-				return localWire{w}
-			} else if other.id == id {
-				return w
-			}
+	link := func(id ring.NodeID) Link {
+		if k := slices.Index(ids, id); k < len(nd.wires) {
+			return nd.wires[k]
 		}
 		return nil
-	}))
+	}
+	nd.SetRoutes(NewRoutes([]ring.Configuration{conf, conf, conf, conf}, r.q, nd.id, localWire{nd.wires[i]}, link))
 }
 
 // bubble runs f under a clock that stands still while anybody works.

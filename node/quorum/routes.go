@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract"
+	"kai/node/internal/contract/confirmed"
 	"kai/node/internal/contract/pace"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
@@ -25,8 +25,18 @@ type Replica interface {
 	Healthy() bool
 }
 
-// Reader is a Replica that can answer reads from memory, at once: the local one.
-type Reader interface {
+// Link is the way to another node. *peer.Client implements it.
+type Link interface {
+	Replica
+	// Backlog returns for how long the node has asked bulk writers to wait, or 0 if it does not.
+	Backlog() time.Duration
+	// Hedged reports that the node was so slow that another one has been asked too.
+	Hedged()
+}
+
+// Local is the replica of this node, which can answer from memory at once. *replica.Replica implements it.
+type Local interface {
+	Replica
 	// ReadNow is message.Read: with the ballot of key, and its record appended to dst. known=false:
 	// only Send can tell.
 	ReadNow(dst []byte, p ring.Partition, epoch uint32, hash uint64, key []byte) (s message.Status, b record.Ballot, enc []byte, known bool)
@@ -34,6 +44,9 @@ type Reader interface {
 	// one for all of them, then the other.
 	WarmIndex(hash uint64)
 	WarmEntry(hash uint64)
+	SumWith(p ring.Partition, hash uint64, key []byte, b record.Ballot) (sum uint64, ok bool)
+	ConfirmLeaves(p ring.Partition, c *confirmed.Contact, agreed func(leaf int, sum uint64) bool)
+	Unloaded(ring.Partition) bool
 }
 
 // Group is the replicas of one partition under one configuration. Immutable.
@@ -56,8 +69,8 @@ func sizesOf(q ring.Quorum, members []ring.NodeID) sizes {
 type member struct {
 	id      ring.NodeID
 	replica Replica
-	link    contract.Link  // replica, completed
-	local   contract.Voter // replica if it is in this process, and otherwise nil
+	link    Link  // replica if it is on another node, and otherwise nil
+	local   Local // replica if it is on this node, and otherwise nil
 	pace    *pace.Node
 }
 
@@ -97,6 +110,7 @@ type Routes struct {
 	len    int
 	quorum ring.Quorum
 	self   ring.NodeID
+	local  Local
 
 	// For the roster: the groups that it has yet to bind, whether those are all, and whether it has.
 	fresh        []*Group
@@ -107,18 +121,20 @@ const routesPageSize = 256
 
 type routesPage [routesPageSize]*Group
 
-// NewRoutes resolves the configurations, by partition, of a cluster with quorum q. replica is asked
-// once a node.
-func NewRoutes(confs []ring.Configuration, q ring.Quorum, self ring.NodeID, replica func(ring.NodeID) Replica) *Routes {
+// NewRoutes resolves the configurations, by partition, of a cluster with quorum q. local is the replica of the node
+// self, and linkTo is called once for each other node.
+func NewRoutes(
+	confs []ring.Configuration, q ring.Quorum, self ring.NodeID, local Local, linkTo func(ring.NodeID) Link,
+) *Routes {
 	pages := make([]*routesPage, (len(confs)+routesPageSize-1)/routesPageSize)
-	r := &Routes{pages: pages, len: len(confs), quorum: q, self: self, whole: true}
+	r := &Routes{pages: pages, len: len(confs), quorum: q, self: self, local: local, whole: true}
 	for i := range r.pages {
 		r.pages[i] = new(routesPage)
 	}
-	links := map[ring.NodeID]Replica{}
-	link := func(id ring.NodeID) Replica {
+	links := map[ring.NodeID]Link{}
+	link := func(id ring.NodeID) Link {
 		if _, ok := links[id]; !ok {
-			links[id] = replica(id)
+			links[id] = linkTo(id)
 		}
 		return links[id]
 	}
@@ -133,7 +149,7 @@ func NewRoutes(confs []ring.Configuration, q ring.Quorum, self ring.NodeID, repl
 		}
 		g := shared[string(key)]
 		if g == nil || !g.conf.Equal(conf) {
-			g = newGroup(conf, q, self, link)
+			g = r.newGroup(conf, link)
 			shared[string(key)], r.fresh = g, append(r.fresh, g)
 		}
 		r.pages[p/routesPageSize][p%routesPageSize] = g
@@ -148,7 +164,7 @@ func (r *Routes) group(p ring.Partition) *Group { return r.pages[p/routesPageSiz
 
 // With returns routes in which p, which must be below Len, goes by conf, if that is newer; all other
 // groups, and their ways to nodes, are those of r. It costs the same however many partitions there are.
-func (r *Routes) With(p ring.Partition, conf ring.Configuration, replica func(ring.NodeID) Replica) *Routes {
+func (r *Routes) With(p ring.Partition, conf ring.Configuration, linkTo func(ring.NodeID) Link) *Routes {
 	old := r.pages[p/routesPageSize]
 	if conf.Epoch <= old[p%routesPageSize].conf.Epoch {
 		return r
@@ -165,7 +181,7 @@ func (r *Routes) With(p ring.Partition, conf ring.Configuration, replica func(ri
 		next.fresh, next.whole, next.bound = nil, false, false
 	}
 	if g == nil {
-		g = newGroup(conf, r.quorum, r.self, replica)
+		g = r.newGroup(conf, linkTo)
 		next.fresh = append(slices.Clip(next.fresh), g)
 	}
 	changed := *old
@@ -175,25 +191,29 @@ func (r *Routes) With(p ring.Partition, conf ring.Configuration, replica func(ri
 	return &next
 }
 
-func newGroup(conf ring.Configuration, q ring.Quorum, self ring.NodeID, link func(ring.NodeID) Replica) *Group {
-	g := &Group{conf: conf, quorum: sizesOf(q, conf.Members), self: -1}
+func (r *Routes) newGroup(conf ring.Configuration, linkTo func(ring.NodeID) Link) *Group {
+	g := &Group{conf: conf, quorum: sizesOf(r.quorum, conf.Members), self: -1}
 	add := func(id ring.NodeID) mask {
 		for i, m := range g.members {
 			if m.id == id {
 				return 1 << i
 			}
 		}
-		if id == self {
-			g.self = len(g.members)
+		m := member{id: id, pace: unbound}
+		if id == r.self {
+			g.self, m.local, m.replica = len(g.members), r.local, r.local
+		} else {
+			m.link = linkTo(id)
+			m.replica = m.link
 		}
-		g.members = append(g.members, newMember(id, link(id)))
+		g.members = append(g.members, m)
 		return 1 << (len(g.members) - 1)
 	}
 	for _, id := range conf.Members {
 		g.old |= add(id)
 	}
 	if len(conf.Next) > 0 {
-		g.next = sizesOf(q, conf.Next)
+		g.next = sizesOf(r.quorum, conf.Next)
 		for _, id := range conf.Next {
 			g.new |= add(id)
 		}

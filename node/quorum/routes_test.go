@@ -1,7 +1,9 @@
 package quorum
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"kai/node/message"
 	"kai/node/record"
@@ -17,21 +19,22 @@ func members(of ...int) (m mask) {
 }
 
 // fake is a replica that is healthy, or not, and no more.
-type fake struct{ healthy bool }
+// fake is a link or a local replica that answers nothing.
+type fake struct {
+	Local
+	healthy bool
+}
 
 func (f *fake) Send(call *message.Call) { answer(call, message.Unreachable) }
+func (f *fake) Backlog() time.Duration  { return 0 }
+func (f *fake) Hedged()                 {}
 func (f *fake) Flush()                  {}
 func (f *fake) Healthy() bool           { return f.healthy }
 
 func groupOf(conf ring.Configuration, q ring.Quorum, self ring.NodeID, sick ...ring.NodeID) *Group {
-	return newGroup(conf, q, self, func(id ring.NodeID) Replica {
-		for _, s := range sick {
-			if s == id {
-				return &fake{}
-			}
-		}
-		return &fake{healthy: true}
-	})
+	node := func(id ring.NodeID) *fake { return &fake{healthy: !slices.Contains(sick, id)} }
+	link := func(id ring.NodeID) Link { return node(id) }
+	return NewRoutes([]ring.Configuration{conf}, q, self, node(self), link).group(0)
 }
 
 // While a partition moves, every quorum is one of the old and one of the new members.
@@ -155,7 +158,7 @@ func TestRoutesShareGroups(t *testing.T) {
 	abc, bcd := ring.Configuration{Epoch: 1, Members: ids[:3]}, ring.Configuration{Epoch: 1, Members: ids[1:4]}
 	later := ring.Configuration{Epoch: 2, Members: ids[:3]}
 	links := map[ring.NodeID]int{}
-	r := NewRoutes([]ring.Configuration{abc, bcd, abc, later, {Epoch: 1}}, majority, "b", func(id ring.NodeID) Replica {
+	r := NewRoutes([]ring.Configuration{abc, bcd, abc, later, {Epoch: 1}}, majority, "b", nil, func(id ring.NodeID) Link {
 		links[id]++
 		return &fake{}
 	})
@@ -179,8 +182,8 @@ func TestRoutesWith(t *testing.T) {
 	for p := range confs {
 		confs[p] = ring.Configuration{Epoch: 1, Members: ids[p%2 : p%2+3]}
 	}
-	link := func(ring.NodeID) Replica { return &fake{} }
-	first := NewRoutes(confs, majority, "b", link)
+	link := func(ring.NodeID) Link { return &fake{} }
+	first := NewRoutes(confs, majority, "b", nil, link)
 	r := first
 	joint := ring.Configuration{Epoch: 2, Members: ids[:3], Next: ids[1:4]}
 	for _, p := range []ring.Partition{0, 255, 256, 700, 1023, 254} {
@@ -210,7 +213,7 @@ func TestRoutesWith(t *testing.T) {
 }
 
 func TestUnfounded(t *testing.T) {
-	c := New(Options{Timeout: timeout, Wall: wall})
+	c := New(options())
 	s := c.Session()
 	res := make([]record.Result, 2)
 	s.Execute([]record.Op{get(), set("v")}, res)
@@ -226,9 +229,10 @@ func TestUnfounded(t *testing.T) {
 
 func TestUnreachable(t *testing.T) {
 	sick := map[ring.NodeID]bool{"c": true, "d": true}
-	c := New(Options{Timeout: timeout, Wall: wall})
+	c := New(options())
 	abc, bcd := ring.Configuration{Epoch: 1, Members: ids[:3]}, ring.Configuration{Epoch: 1, Members: ids[1:4]}
-	c.SetRoutes(NewRoutes([]ring.Configuration{abc, bcd, bcd, abc}, majority, "a", func(id ring.NodeID) Replica {
+	confs := []ring.Configuration{abc, bcd, bcd, abc}
+	c.SetRoutes(NewRoutes(confs, majority, "a", &fake{healthy: true}, func(id ring.NodeID) Link {
 		return &fake{healthy: !sick[id]}
 	}))
 	if n := c.Unreachable(); n != 2 {

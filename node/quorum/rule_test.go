@@ -23,7 +23,7 @@ func TestGroupFollowsTheSharedRule(t *testing.T) {
 			continue
 		}
 		for _, conf := range confs {
-			g := newGroup(conf, q, "a", func(ring.NodeID) Replica { return nil })
+			g := groupOf(conf, q, "a")
 			in := func(m mask) func(ring.NodeID) bool {
 				return func(id ring.NodeID) bool { return m&g.named(id) != 0 }
 			}

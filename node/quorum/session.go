@@ -62,14 +62,14 @@ type slot struct {
 	twin int // from 1: the get of the segment that this one, of the same key, goes along with; 0: none
 }
 
-// Session opens a session.
+// Session opens a session for Kai's own work.
 func (c *Coordinator) Session() *Session {
 	s := &Session{c: c, wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour)}
 	s.timer.Stop()
 	return s
 }
 
-// Open opens a session for the layers of a Kai node. Other programs use Session.
+// Open opens a session for a client.
 func (c *Coordinator) Open(client session.Client) session.Session {
 	s := c.Session()
 	s.caller, s.meter, s.inOrder, s.noreply = client.Caller, client.Meter, client.InOrder, client.Noreply

@@ -25,7 +25,7 @@ func BenchmarkNewRoutes(b *testing.B) {
 			confs := benchConfigurations(size.nodes, size.partitions)
 			b.ReportAllocs()
 			for b.Loop() {
-				NewRoutes(confs, ring.Quorum{N: 3, R: 2, W: 2}, confs[0].Members[0], func(id ring.NodeID) Replica { return nil })
+				NewRoutes(confs, ring.Quorum{N: 3, R: 2, W: 2}, confs[0].Members[0], nil, func(ring.NodeID) Link { return nil })
 			}
 		})
 	}

@@ -76,10 +76,8 @@ func (c *Coordinator) ChosenStates(p ring.Partition, keys [][]byte, buffer []byt
 // appendLocal appends the local replica's state of key, if it has one and answers.
 func (c *Coordinator) appendLocal(dst []byte, p ring.Partition, g *Group, key []byte) []byte {
 	self, hash := g.members[g.self], ring.Hash(key)
-	if self.local != nil {
-		if s, _, enc, known := self.local.ReadNow(dst, p, g.conf.Epoch, hash, key); known && s == message.OK {
-			return enc
-		}
+	if s, _, enc, known := self.local.ReadNow(dst, p, g.conf.Epoch, hash, key); known && s == message.OK {
+		return enc
 	}
 	reply := replicas.Ask(context.Background(), self.replica, message.Request{
 		Kind: message.Read, Partition: p, Epoch: g.conf.Epoch, Hash: hash, Key: key, Timeout: c.opts.Timeout / 4,

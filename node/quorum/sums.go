@@ -15,11 +15,7 @@ func (c *Coordinator) describeBefore(l *lane, g *Group, req *message.Request) {
 	if !l.wide || len(g.members) == 1 || !c.opts.Upgraded() {
 		return
 	}
-	local := g.members[g.self].local
-	if local == nil {
-		return
-	}
-	if sum, ok := local.SumWith(l.p, l.hash, l.key, l.local.ballot); ok {
+	if sum, ok := g.members[g.self].local.SumWith(l.p, l.hash, l.key, l.local.ballot); ok {
 		prior := field.Prior{Ballot: l.local.ballot, LeafSum: sum}
 		if len(l.local.record) > 0 {
 			prior.Holds = record.Holds(l.key, l.local.record)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/replica"
@@ -58,8 +59,10 @@ func (w localWire) SumWith(p ring.Partition, hash uint64, key []byte, b record.B
 func (r *rig) restartCold() {
 	for _, nd := range r.nodes {
 		nd.replica = replica.New(replica.Options{
-			Self: nd.id, Storage: &coldMemory{memory: nd.disk}, Journal: nd.disk, Fence: nd.stamps.Fence,
+			Self: nd.id, Storage: storagetest.On(&coldMemory{memory: nd.disk}), Journal: nd.disk,
+			Fence:          nd.stamps.Fence,
 			Configurations: &nd.table, Partitions: partitions, PromiseSlots: 1024, Wall: wall,
+			Clock: wall, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 			Logger: slog.New(slog.DiscardHandler),
 		})
 		for p := range ring.Partition(partitions) {

@@ -6,7 +6,7 @@ import (
 )
 
 func TestTail(t *testing.T) {
-	c := New(Options{})
+	c := New(options())
 	tail := c.Tail()
 	if _, ok := tail(); ok {
 		t.Error("nothing tells something")

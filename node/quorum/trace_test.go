@@ -26,7 +26,7 @@ func (r *rig) recordAll(o flight.Options) []chan *flight.Flight {
 func (r *rig) execute(i int, client *caller.Caller, ops ...record.Op) {
 	s := r.nodes[i].Session()
 	defer s.Close()
-	s.SetCaller(client)
+	s.caller = client
 	s.Execute(ops, make([]record.Result, len(ops)))
 }
 
@@ -111,7 +111,7 @@ func TestABatchIsWhatArrivedInOneRead(t *testing.T) {
 		flights := r.recordAll(flight.Options{Sampler: &flight.Sampler{Ratio: 1}})[0]
 		s, client := r.nodes[0].Session(), &caller.Caller{}
 		defer s.Close()
-		s.SetCaller(client)
+		s.caller = client
 		batchAt := func(reads uint32) uint64 {
 			client.Reads = reads
 			s.Execute([]record.Op{get()}, make([]record.Result, 1))

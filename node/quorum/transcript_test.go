@@ -146,7 +146,6 @@ func (s *script) run(words []string) {
 	case "zones": // puts each node into a zone of its own
 		for _, nd := range s.nodes {
 			nd.opts.Votes = nd.opts.Upgraded
-			nd.opts.Peer = func(id []byte) Replica { return nd.wires[node(string(id))] }
 			for i, other := range s.nodes {
 				nd.opts.Pace.Node(other.id).Zone.Store(uint64(i + 1))
 			}

@@ -73,8 +73,8 @@ func (v *voter) vote() {
 		call.Completion = ignore{}
 		if string(id) == string(v.self) {
 			c.Count(call)
-		} else if origin := c.opts.Peer(id); origin != nil {
-			origin.Send(call)
+		} else {
+			c.opts.Peer(id).Send(call)
 		}
 	}
 }

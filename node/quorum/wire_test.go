@@ -92,6 +92,8 @@ func (w *wire) Healthy() bool { return !w.sick.Load() }
 
 func (w *wire) Flush() {}
 
+func (w *wire) Backlog() time.Duration { return 0 }
+
 func (w *wire) Hedged() { w.slow.Add(1) }
 
 func (w *wire) Send(call *message.Call) {
@@ -141,13 +143,13 @@ type localWire struct{ *wire }
 
 func (w localWire) Unloaded(ring.Partition) bool { return false }
 
-// WarmIndex implements Reader.
+// WarmIndex implements Local.
 func (w localWire) WarmIndex(uint64) {}
 
-// WarmEntry implements Reader.
+// WarmEntry implements Local.
 func (w localWire) WarmEntry(uint64) {}
 
-// ReadNow implements Reader.
+// ReadNow implements Local.
 func (w localWire) ReadNow(dst []byte, p ring.Partition, epoch uint32, hash uint64, key []byte) (message.Status, record.Ballot, []byte, bool) {
 	if !w.quiet {
 		q := message.Request{Kind: message.Read, Partition: p, Epoch: epoch, Hash: hash, Key: slices.Clone(key)}

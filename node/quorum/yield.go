@@ -32,7 +32,7 @@ func blind(op *record.Op) bool {
 
 // overtaken reports whether the write with the mark last arrived after m, and m is subject to the rule.
 func (c *Coordinator) overtaken(m *mutation, last arrival.Mark) (overtaken, proven bool) {
-	if m.arrival.Policy == arrival.Apply || !last.Known() || c.opts.Clocks == nil {
+	if m.arrival.Policy == arrival.Apply || !last.Known() {
 		return false, false
 	}
 	if last.Effect == arrival.Missed && m.op.Kind == record.Delete {
@@ -143,7 +143,7 @@ func effectOf(op *record.Op, live bool) arrival.Effect {
 // prepare instead, because a late write needs a mark that this replica may lack after getting the state by repair.
 func (c *Coordinator) recallReplaced(l *lane, batch []*mutation) bool {
 	l.replaced = c.opts.Arrivals.Get(l.hash, l.state.Version)
-	lacksMark := !l.replaced.Known() && l.state.Version != 0 && c.opts.Clocks != nil
+	lacksMark := !l.replaced.Known() && l.state.Version != 0
 	for _, m := range batch {
 		if !lacksMark || m.arrival.Policy == arrival.Apply {
 			continue

@@ -63,7 +63,7 @@ func TestPassAsksTogether(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				own := member{}
 				all := map[ring.NodeID]*member{"a": &own, "b": &c.b, "c": &c.c}
-				r := New(Options{Self: "a", Partitions: partitions, Timeout: time.Second, Rest: 9, Logger: slog.New(slog.DiscardHandler),
+				r := newRepairer(Options{Self: "a", Partitions: partitions, Timeout: time.Second, Rest: 9, Logger: slog.New(slog.DiscardHandler),
 					Configuration: func(ring.Partition) ring.Configuration {
 						return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}}
 					},

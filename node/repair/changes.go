@@ -104,12 +104,9 @@ func (f *fetcher) next(ctx context.Context) (key, enc []byte, err error) {
 func (r *Repairer) takeChanges(
 	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, leaves []int,
 ) (unknown []int, err error) {
-	if !r.hasHistory {
-		return leaves, nil
-	}
 	questions := make([]message.Question, len(leaves))
 	for i, leaf := range leaves {
-		questions[i] = message.Question{Leaf: leaf, Sums: r.local.EarlierSums(p, leaf)}
+		questions[i] = message.Question{Leaf: leaf, Sums: r.o.Local.EarlierSums(p, leaf)}
 	}
 	f, offers := fetcher{Source: r.source(id, p, c.Epoch)}, r.newOffers(ctx, p, c)
 	for len(questions) > 0 && err == nil && !offers.failed() {

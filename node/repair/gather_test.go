@@ -13,7 +13,7 @@ import (
 
 // learner is a Local that notes whether it has learnt anything.
 type learner struct {
-	Local
+	quietLocal
 	says   message.Status
 	learnt atomic.Bool
 }
@@ -60,7 +60,7 @@ func TestGatherHasAllOrFails(t *testing.T) {
 				page, _ := message.AppendRow(message.BeginPage(nil), key, encoded("key"))
 				return message.Reply{Status: message.OK, Items: page}
 			}}
-			r := New(Options{Self: "a", Partitions: 1, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler), Local: local,
+			r := newRepairer(Options{Self: "a", Partitions: 1, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler), Local: local,
 				Configuration: func(ring.Partition) ring.Configuration {
 					return ring.Configuration{Epoch: 5, Members: []ring.NodeID{"a", "b", "c"}}
 				},

@@ -31,7 +31,7 @@ type healing struct {
 // Heal repairs the partitions that the local replica reports as damaged, until ctx ends. It does not rest as a pass
 // does, because they lack a replica meanwhile.
 func (r *Repairer) Heal(ctx context.Context, quorum ring.Quorum) error {
-	if r.local.DamageFound() == nil { // see undamaged
+	if r.o.Local.DamageFound() == nil { // see undamaged
 		return nil
 	}
 	var retry <-chan time.Time
@@ -39,7 +39,7 @@ func (r *Repairer) Heal(ctx context.Context, quorum ring.Quorum) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.local.DamageFound():
+		case <-r.o.Local.DamageFound():
 			pause = minHealPause
 		case <-retry:
 		}
@@ -64,7 +64,7 @@ func (r *Repairer) Damaged() (all []damage.Report) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for p := range ring.Partition(r.o.Partitions) {
-		if kind := r.local.Damage(p); kind != damage.None && r.o.Configuration(p).Has(r.o.Self) {
+		if kind := r.o.Local.Damage(p); kind != damage.None && r.o.Configuration(p).Has(r.o.Self) {
 			all = append(all, damage.Report{Partition: p, Kind: kind, Obstacle: h.obstacles[p]})
 		} else {
 			delete(h.obstacles, p)
@@ -82,7 +82,7 @@ func (r *Repairer) heal(ctx context.Context, p ring.Partition, quorum ring.Quoru
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	switch kind := r.local.Damage(p); {
+	switch kind := r.o.Local.Damage(p); {
 	case kind == damage.None:
 		return nil
 	case kind == damage.Corrupt && !force:
@@ -117,7 +117,7 @@ func (r *Repairer) healCorrupt(ctx context.Context, p ring.Partition) error {
 			return err
 		}
 	}
-	err := r.local.Recheck(p)
+	err := r.o.Local.Recheck(p)
 	if errors.Is(err, record.ErrCorrupt) {
 		return cmp.Or(r.unreachable(others), damage.ErrNoReplica)
 	}

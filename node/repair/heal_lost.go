@@ -45,7 +45,7 @@ type source struct {
 // healLost copies into the local replica the newest state of each key that any other member holds. With force it does
 // without the members that it cannot reach, and without an intact one.
 func (r *Repairer) healLost(ctx context.Context, p ring.Partition, quorum ring.Quorum, force bool) error {
-	local, b := r.local, rebuild{Repairer: r, p: p, c: r.o.Configuration(p)}
+	local, b := r.o.Local, rebuild{Repairer: r, p: p, c: r.o.Configuration(p)}
 	if !force && local.Recheck(p) == nil { // the disk has failed a read, but has everything
 		return nil
 	}
@@ -101,7 +101,7 @@ func (r *Repairer) healLost(ctx context.Context, p ring.Partition, quorum ring.Q
 // closeRounds has the members refuse every round in which the local replica may have taken part. What they hold
 // afterwards is thus all that such a round has achieved, or ever will.
 func (b *rebuild) closeRounds(ctx context.Context, members []ring.NodeID) error {
-	barrier, err := b.local.BeginRepair(b.p, b.c.Epoch)
+	barrier, err := b.o.Local.BeginRepair(b.p, b.c.Epoch)
 	if err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (b *rebuild) purgeLeftovers(ctx context.Context) error {
 
 // store writes a record to the local replica, or purges the key if enc is nil.
 func (b *rebuild) store(ctx context.Context, key, enc []byte) error {
-	reply := replicas.Ask(ctx, replicas.Handler(b.local.Repair), message.Request{
+	reply := replicas.Ask(ctx, replicas.Handler(b.o.Local.Repair), message.Request{
 		Kind: message.Accept, Partition: b.p, Epoch: b.c.Epoch, Hash: ring.Hash(key), Key: key, Record: enc,
 		Timeout: replicas.Patience(b.o.Timeout, true),
 	})

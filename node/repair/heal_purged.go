@@ -22,7 +22,7 @@ const (
 // the newest snapshot, which lacks it. Any other acknowledged record of that age is in the snapshot.
 func (b *rebuild) purgeBySnapshot(ctx context.Context) error {
 	fence := b.o.Local.PurgeFence(b.p)
-	if b.o.Snapshot == nil || fence.IsZero() {
+	if fence.IsZero() {
 		return nil
 	}
 	cursors := []cursor{b.read(source{id: b.o.Self})}

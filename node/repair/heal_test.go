@@ -14,6 +14,7 @@ import (
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/simtest"
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/replica"
@@ -110,11 +111,12 @@ func (w *ward) start(id ring.NodeID) {
 		Self: id, Storage: s, Journal: s, Fence: fence, Configurations: w, Partitions: 1, PromiseSlots: 256,
 		Refused: func(err error) bool { return errors.Is(err, store.ErrBusy) }, Wall: time.Now, Logger: log,
 		ChangeIndexBytes: 1 << 20,
+		Clock:            time.Now, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 	}
 	w.tune(&o)
 	n.Replica = replica.New(o)
 	w.must(n.LoadPulled(s.Meta))
-	n.Repairer = New(Options{
+	n.Repairer = newRepairer(Options{
 		Self: id, Partitions: 1, Configuration: w.Configuration, Local: n.Replica, Timeout: 10 * time.Second,
 		Peer: func(id ring.NodeID) Replica { return w.nodes[id] }, Logger: log,
 	})

@@ -125,7 +125,7 @@ func TestHandOffToAFullPeer(t *testing.T) {
 			}
 			return reply
 		}}
-		r := New(Options{Self: "a", Partitions: 3, Hints: h, Pause: time.Minute, Logger: slog.New(slog.DiscardHandler),
+		r := newRepairer(Options{Self: "a", Partitions: 3, Hints: h, Pause: time.Minute, Logger: slog.New(slog.DiscardHandler),
 			Configuration: func(ring.Partition) ring.Configuration {
 				return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b"}}
 			},
@@ -166,7 +166,7 @@ func (dead) Healthy() bool { return false }
 func TestWake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		moves := ring.Configuration{Epoch: 2, Members: []ring.NodeID{"a"}, Next: []ring.NodeID{"b"}} // so that a pass has nothing to do
-		r := New(Options{Self: "a", Partitions: 1, Configuration: func(ring.Partition) ring.Configuration { return moves },
+		r := newRepairer(Options{Self: "a", Partitions: 1, Configuration: func(ring.Partition) ring.Configuration { return moves },
 			Peer: func(ring.NodeID) Replica { return dead{} }, Pause: 30 * time.Second, Logger: slog.New(slog.DiscardHandler)})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)

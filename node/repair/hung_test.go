@@ -19,7 +19,7 @@ func (*hungDisk) Send(*message.Call) {}
 func TestPassEndsWhenTheLocalDiskHangs(t *testing.T) {
 	for cancelAfter, want := range map[time.Duration]time.Duration{time.Hour: time.Minute, time.Second: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			r := New(Options{
+			r := newRepairer(Options{
 				Self: "a", Partitions: 1, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler),
 				Configuration: func(ring.Partition) ring.Configuration {
 					return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a"}}

@@ -14,7 +14,7 @@ import (
 
 // spoilt is a replica's disk with damaged records.
 type spoilt struct {
-	Local
+	quietLocal
 	keys []string
 }
 
@@ -41,7 +41,7 @@ func TestDamagedRecordsAreMended(t *testing.T) {
 			return message.Reply{Status: message.Corrupt}
 		}}
 		all := map[ring.NodeID]Replica{"a": own, "b": &member{}, "c": &member{}}
-		r := New(Options{Self: "a", Partitions: 1, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler), Local: disk,
+		r := newRepairer(Options{Self: "a", Partitions: 1, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler), Local: disk,
 			Configuration: func(ring.Partition) ring.Configuration {
 				return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}}
 			},

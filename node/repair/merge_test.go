@@ -53,7 +53,7 @@ func TestMerger(t *testing.T) {
 		"may have moved away": {"a", map[ring.NodeID]stamps{"a": a, "b": b}, []ring.NodeID{"a", "x", "y"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := New(Options{
+			m := newRepairer(Options{
 				Self: tt.self, Partitions: 1, Peer: func(id ring.NodeID) Replica { return readOnly(tt.held[id]) },
 				Configuration: func(ring.Partition) ring.Configuration {
 					return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}, Next: tt.next}
@@ -89,7 +89,7 @@ func TestMergerRetriesWithoutAnUnreadableReplica(t *testing.T) {
 	}}
 	for _, third := range []stamps{held, nil} {
 		peers := map[ring.NodeID]Replica{"a": corrupt, "b": readOnly(held), "c": readOnly(third)}
-		r := New(Options{
+		r := newRepairer(Options{
 			Self: "a", Partitions: 1, Peer: func(id ring.NodeID) Replica { return peers[id] },
 			Configuration: func(ring.Partition) ring.Configuration {
 				return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}}

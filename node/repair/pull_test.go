@@ -67,7 +67,7 @@ func hintsFor(keys ...string) (*message.Call, answer) {
 
 // puller is node "a", whose peer "b" answers a ReadMany by status(key).
 func puller(peer, own *scripted) *Repairer {
-	return New(Options{Self: "a", Partitions: 4, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler),
+	return newRepairer(Options{Self: "a", Partitions: 4, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler),
 		Configuration: func(p ring.Partition) ring.Configuration {
 			c := ring.Configuration{Epoch: 5, Members: []ring.NodeID{"a", "b", "c"}}
 			if p == ring.PartitionOf(ring.Hash([]byte("moves")), 4) {

@@ -35,7 +35,7 @@ func (w *purgeRound) purge(ctx context.Context, p ring.Partition, c ring.Configu
 	}
 	st := &r.purges[p]
 	defer r.backlog.publish(p, st)
-	st.observe(r.o.Local.Mortals(p), r.local.MortalBytes(p))
+	st.observe(r.o.Local.Mortals(p), r.o.Local.MortalBytes(p))
 	st.running = true
 	age := enough()
 	if age < 0 {

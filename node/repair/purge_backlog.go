@@ -50,7 +50,7 @@ func (b *backlog) publish(p ring.Partition, st *purgeState) {
 // skipPurge records why a round cannot try to purge p.
 func (r *Repairer) skipPurge(p ring.Partition, why Obstacle) {
 	st := &r.purges[p]
-	st.observe(r.o.Local.Mortals(p), r.local.MortalBytes(p))
+	st.observe(r.o.Local.Mortals(p), r.o.Local.MortalBytes(p))
 	st.obstacle = why
 	r.backlog.publish(p, st)
 }

@@ -30,7 +30,7 @@ func (r *Repairer) PurgeSchedule(p ring.Partition) []byte {
 	if !st.running || !st.retry.IsZero() {
 		return nil
 	}
-	st.observe(r.o.Local.Mortals(p), r.local.MortalBytes(p))
+	st.observe(r.o.Local.Mortals(p), r.o.Local.MortalBytes(p))
 	b, _ := binary.Append(nil, binary.LittleEndian, schedule{ // it has a fixed size, so it cannot fail
 		Saved: time.Now().UnixNano(), Due: nanosOf(st.due), Rests: nanosOf(st.rests), Mortals: st.mortals,
 		Enough: st.enough, EnoughBytes: st.enoughBytes, Delegated: st.delegated, Waiting: !st.since.IsZero(),

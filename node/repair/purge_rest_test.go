@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -16,7 +15,7 @@ import (
 
 // expiring is a replica with a large partition, in which a record expires each second, and another one takes its place.
 type expiring struct {
-	Local
+	quietLocal
 	began         time.Time
 	mortals, read int
 }
@@ -48,7 +47,7 @@ func purgeFor(t *testing.T, r *Repairer, read *int, d time.Duration) int {
 func TestPurgeReadsNoMoreThanIsWorth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local, full := &expiring{began: time.Now()}, false
-		r := New(Options{Self: "a", Partitions: 1, Local: local, Full: func() bool { return full }, PurgeAge: func() time.Duration { return 10 * time.Minute }, Logger: slog.New(slog.DiscardHandler)})
+		r := newRepairer(Options{Self: "a", Partitions: 1, Local: local, Full: func() bool { return full }, PurgeAge: func() time.Duration { return 10 * time.Minute }, Logger: slog.New(slog.DiscardHandler)})
 		pass := func(d time.Duration) int { return purgeFor(t, r, &local.read, d) }
 		if n := pass(10 * time.Hour); n < 5 || n > 7 { // once for each sixteenth of the records that is written
 			t.Errorf("read %d times in 10 hours", n)
@@ -81,7 +80,7 @@ func TestFullDiskIsPurgedAfterASnapshot(t *testing.T) {
 			}
 			return time.Since(cut) + time.Second
 		}
-		r := New(Options{Self: "a", Partitions: 1, Local: local, Full: func() bool { return true }, PurgeAge: age, Logger: slog.New(slog.DiscardHandler)})
+		r := newRepairer(Options{Self: "a", Partitions: 1, Local: local, Full: func() bool { return true }, PurgeAge: age, Logger: slog.New(slog.DiscardHandler)})
 		pass := func(d time.Duration) int { return purgeFor(t, r, &local.read, d) }
 		if n := pass(time.Hour); n > 0 {
 			t.Errorf("read %d times before any snapshot", n)
@@ -117,7 +116,7 @@ func (b *batch) Dead(ring.Partition, []byte, time.Duration, int) (message.Dead, 
 func TestRestEndsWhenAllRecordsHaveExpired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local := &batch{due: time.Now().Add(5 * time.Minute)}
-		r := New(Options{Self: "a", Partitions: 1, Local: local, PurgeAge: func() time.Duration { return time.Second },
+		r := newRepairer(Options{Self: "a", Partitions: 1, Local: local, PurgeAge: func() time.Duration { return time.Second },
 			Logger: slog.New(slog.DiscardHandler)})
 		before, after := purgeFor(t, r, &local.read, 4*time.Minute), purgeFor(t, r, &local.read, 2*time.Minute)
 		if before != 1 || after != 1 {
@@ -128,7 +127,7 @@ func TestRestEndsWhenAllRecordsHaveExpired(t *testing.T) {
 
 // mixed is a replica with many permanent records, and a few expiring ones of any size.
 type mixed struct {
-	contract.Repairable
+	Local
 	writes, read int
 	bytes        int64
 }
@@ -148,7 +147,7 @@ func TestFewLargeValuesEndARest(t *testing.T) { mustPlay(t, fewLargeValues) }
 func fewLargeValues(t *testing.T) error {
 	for _, c := range []struct{ size, want int }{{100, 0}, {100_000, 1}} {
 		local := &mixed{writes: 1}
-		r := New(Options{Self: "a", Partitions: 1, Local: local, Logger: slog.New(slog.DiscardHandler),
+		r := newRepairer(Options{Self: "a", Partitions: 1, Local: local, Logger: slog.New(slog.DiscardHandler),
 			PurgeAge: func() time.Duration { return time.Second }})
 		purgeFor(t, r, &local.read, 5*time.Minute)
 		local.writes, local.bytes = local.writes+100, int64(100*c.size)

@@ -62,15 +62,12 @@ type purgeRound struct {
 }
 
 func (r *Repairer) newRound() *purgeRound {
-	born, _ := r.local.Born()
+	born, _ := r.o.Local.Born()
 	return &purgeRound{r: r, full: r.o.Full(), born: born}
 }
 
 // purgeAll runs one round, and reports whether it could not purge for lack of a snapshot.
 func (r *Repairer) purgeAll(ctx context.Context) (awaitsSnapshot bool) {
-	if r.o.PurgeAge == nil {
-		return false
-	}
 	w := r.newRound()
 	for w.visitNext(ctx) {
 	}
@@ -110,7 +107,7 @@ func (w *purgeRound) visitNext(ctx context.Context) bool {
 func (w *purgeRound) rest(ctx context.Context, page *message.Dead, members int, worked time.Duration) {
 	r := w.r
 	purged := w.purged.Add(int64(page.Count))
-	born, _ := r.local.Born()
+	born, _ := r.o.Local.Born()
 	needed := purgeLead * (born - w.born) / int64(members)
 	hurried := needed > purged && page.Count > page.Records/(2*purgeShare)
 	w.hurried.Store(hurried)

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/contract"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -20,7 +19,7 @@ const streamPartitions = 64
 // stream is the first of three replicas. New keys arrive at a steady rate and are dead at once. Each message takes
 // a long time, as on a saturated node.
 type stream struct {
-	contract.Repairable
+	Local
 	began   time.Time
 	rate    float64 // of the keys that this node has to purge
 	latency time.Duration
@@ -63,7 +62,7 @@ func (s *stream) Send(call *message.Call) {
 func (s *stream) backlog(t *testing.T) time.Duration {
 	s.began = time.Now()
 	c := ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}}
-	r := New(Options{
+	r := newRepairer(Options{
 		Self: "a", Partitions: streamPartitions, Local: s, Rest: 9, Pause: 30 * time.Second,
 		Configuration: func(ring.Partition) ring.Configuration { return c }, Logger: slog.New(slog.DiscardHandler),
 		Peer: func(ring.NodeID) Replica { return s }, PurgeAge: func() time.Duration { return time.Second },
@@ -193,7 +192,7 @@ func spreadExpiries(t *testing.T) error {
 		read        *int
 		least, most int // in three days
 	}{{slow, &slow.read, 3, 4}, {fast, &fast.read, 3 * 13, 3 * purgeShare}} {
-		r := New(Options{Self: "a", Partitions: 1, Local: c.local, Logger: slog.New(slog.DiscardHandler),
+		r := newRepairer(Options{Self: "a", Partitions: 1, Local: c.local, Logger: slog.New(slog.DiscardHandler),
 			PurgeAge: func() time.Duration { return 10 * time.Minute }})
 		n := purgeFor(t, r, c.read, 71*time.Hour)
 		if b := r.Backlog(2 * time.Hour); n < c.least || n > c.most || b.Overdue > 0 {

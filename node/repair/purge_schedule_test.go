@@ -39,7 +39,7 @@ func newGrave(cut *time.Time) (*grave, *Repairer) {
 		}
 		return message.Reply{Status: message.OK, Items: []byte{1}}
 	}
-	return g, New(Options{
+	return g, newRepairer(Options{
 		Self: "a", Partitions: 1, Timeout: time.Minute, Local: g, Logger: slog.New(slog.DiscardHandler),
 		Peer: func(ring.NodeID) Replica { return &g.scripted },
 		PurgeAge: func() time.Duration {

@@ -14,6 +14,7 @@ import (
 
 // graves is a replica with pages of dead records, which notes up to which time of death it was asked for them.
 type graves struct {
+	quietLocal
 	scripted
 	pages int
 	until []time.Time
@@ -41,7 +42,7 @@ func TestLongPurgeKeepsToTheCut(t *testing.T) {
 			time.Sleep(time.Second) // a disk that has much to do
 			return message.Reply{Status: message.OK, Items: []byte{1}}
 		}
-		r := New(Options{Self: "a", Partitions: 1, Timeout: time.Minute, Rest: 9, Logger: slog.New(slog.DiscardHandler),
+		r := newRepairer(Options{Self: "a", Partitions: 1, Timeout: time.Minute, Rest: 9, Logger: slog.New(slog.DiscardHandler),
 			Peer: func(ring.NodeID) Replica { return &own.scripted }, Local: own,
 			PurgeAge: func() time.Duration { return time.Since(cut) }})
 		r.purges[0] = purgeState{}

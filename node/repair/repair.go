@@ -15,7 +15,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
-	"kai/node/internal/contract"
+	"kai/node/internal/contract/damage"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -29,7 +29,7 @@ type Replica interface {
 	Healthy() bool
 }
 
-// Options of New.
+// Options of New. Every function is required.
 type Options struct {
 	Self       ring.NodeID
 	Partitions int
@@ -46,14 +46,14 @@ type Options struct {
 	// Drop forgets some records of a partition that this node is no member of, and reports whether there
 	// may be more. It waits for the disk.
 	Drop func(p ring.Partition) (more bool, err error)
-	// PurgeAge tells how long records must have been dead before they are purged; nil, 0 or less: they are not.
+	// PurgeAge tells how long records must have been dead before they are purged; 0 or less: they are not.
 	PurgeAge func() time.Duration
-	// Snapshot, if not nil, calls fn with the keys of p in the newest snapshot. That has every record which was written
+	// Snapshot calls fn with the keys of p in the newest snapshot. That has every record which was written
 	// before the returned time, unless it was purged. The time is zero if there is no such snapshot.
 	Snapshot func(ctx context.Context, p ring.Partition, fn func(key []byte)) (time.Time, error)
-	// Full tells whether the disk of a node is full: then purges do not wait until they are worth it. Nil: none is.
+	// Full tells whether the disk of a node is full: then purges do not wait until they are worth it.
 	Full func() bool
-	// Hinted, if not nil, hears that a peer reports a write in p that the local replica has missed. It must not block.
+	// Hinted hears that a peer reports a write in p that the local replica has missed. It must not block.
 	Hinted func(p ring.Partition)
 	// Hints are those that HandOff hands off.
 	Hints *Hints
@@ -68,18 +68,30 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Local is this node's own replica; see replica.Replica.
+// Local is this node's own replica. *replica.Replica implements it, and documents each method in full.
 type Local interface {
 	// Learn stores a chosen state, whatever was promised, unless there is a newer one, or it may have been
 	// purged. It may wait for the disk.
 	Learn(call *message.Call)
 	// Mortals changes when a record of p is written that is dead, or expires. Once the sums of p are known it is 0 only if p holds none.
 	Mortals(p ring.Partition) uint32
+	MortalBytes(p ring.Partition) int64
+	Born() (keys, bytes int64)
 	// Dead lists records behind the key after that have been dead for age. It reads the disk.
 	Dead(p ring.Partition, after []byte, age time.Duration, limit int) (message.Dead, error)
 	PurgeFence(p ring.Partition) record.Ballot
 	// Page calls fn with records of p behind a key that lie in leaves, until there are limit bytes: then it returns the last key. It reads the disk; fn must not block.
 	Page(p ring.Partition, epoch uint32, after []byte, leaves *message.LeafSet, limit int, fn func(hash uint64, key, enc []byte) error) (last []byte, err error)
+	EarlierSums(p ring.Partition, leaf int) []uint64
+
+	// These bring back a damaged partition.
+	Damage(ring.Partition) damage.Kind
+	DamageFound() <-chan struct{}
+	BeginRepair(p ring.Partition, epoch uint32) (record.Ballot, error)
+	DiscardDamage(ring.Partition) error
+	Repair(*message.Call)
+	AcceptContents(ring.Partition) error
+	Recheck(ring.Partition) error
 }
 
 // Repairer is one node's part. Its methods are safe for concurrent use.
@@ -87,18 +99,16 @@ type Repairer struct {
 	// unreadable maps a partition to the member whose records a Merger last failed to read. A retry avoids it.
 	unreadable sync.Map
 
-	o          Options
-	local      contract.Repairable // o.Local, completed
-	hasHistory bool                // see adapt
-	counters   Counters
-	purges     []purgeState         // by partition; the purge round's own
-	looked     chan struct{}        // capacity 1; a pass has added to looks
-	wake       chan struct{}        // capacity 1
-	pulls      atomic.Int32         // Hints that are worked on
-	away       map[ring.NodeID]bool // members that the pass could not ask; the pass' own
-	missed     int64                // as Counters.Missed, of the pass that goes on
-	learnt     bool                 // see learn
-	refused    int                  // hints that peers did not take, in all; HandOff's own
+	o        Options
+	counters Counters
+	purges   []purgeState         // by partition; the purge round's own
+	looked   chan struct{}        // capacity 1; a pass has added to looks
+	wake     chan struct{}        // capacity 1
+	pulls    atomic.Int32         // Hints that are worked on
+	away     map[ring.NodeID]bool // members that the pass could not ask; the pass' own
+	missed   int64                // as Counters.Missed, of the pass that goes on
+	learnt   bool                 // see learn
+	refused  int                  // hints that peers did not take, in all; HandOff's own
 
 	healing healing
 	backlog backlog
@@ -124,9 +134,7 @@ type Counters struct {
 
 // New makes a repairer; it starts nothing.
 func New(o Options) *Repairer {
-	local, hasHistory := o.adapt()
 	return &Repairer{
-		local: local, hasHistory: hasHistory,
 		healing: healing{turn: make(chan struct{}, 1), obstacles: map[ring.Partition]error{}},
 		o:       o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
 		backlog: backlog{parts: make([]waiting, o.Partitions)},

@@ -13,6 +13,7 @@ import (
 	"kai/node/internal/storage/basefile"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/simtest"
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -87,6 +88,7 @@ func simulateNewcomer(seed uint64) error {
 	sim := &newcomerSimulation{store: s, rng: rand.New(rand.NewPCG(seed, 0)), epoch: 1}
 	sim.Replica = New(Options{
 		Self: self, Storage: s, Journal: s, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now,
+		Clock: time.Now, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 		Configurations:      &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{"old"}}},
 		EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 		Refused:             func(err error) bool { return errors.Is(err, store.ErrBusy) },
@@ -234,7 +236,9 @@ func TestSlowReadOfDroppedPartition(t *testing.T) {
 		t.Fatal(err)
 	}
 	sim := &newcomerSimulation{epoch: 1, Replica: New(Options{
-		Self: self, Storage: d, Journal: d, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now,
+		Self: self, Storage: storagetest.On(d), Journal: d,
+		Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now,
+		Clock: time.Now, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 		Configurations:      &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{self}}},
 		EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 	})}

@@ -93,7 +93,7 @@ func (r *Replica) fetch(call *message.Call, patient bool) {
 		answers, more = message.AppendFetched(answers, enc)
 	}
 	// A snapshot would store a record that the disk has lost as purged. The partition's tally decides.
-	if doubt && !r.lacks.repairs {
+	if doubt {
 		if err := r.Heads(call.Partition, nil, func(_, _ []byte, _ int) error { return nil }); err != nil {
 			r.refuse(call, err)
 			call.Completion.Done(call)

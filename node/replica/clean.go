@@ -116,9 +116,6 @@ var errEnough = errors.New("enough")
 // forget has up to limit records of p behind the key after forgotten, whatever they are, and waits for that. It goes on behind last: from the
 // beginning each time, a scan would pass all that was forgotten before. There is no more when nothing is left from the beginning on. Nothing may be served of p.
 func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte, more bool, err error) {
-	if r.lacks.scans || r.lacks.purges {
-		return nil, false, nil
-	}
 	if err := r.abandonLoad(p); err != nil {
 		return after, true, err
 	}

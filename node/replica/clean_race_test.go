@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -44,9 +45,11 @@ func testLateClearing(t *testing.T) {
 		t.Fatal(err)
 	}
 	fence.Covers(0)
-	r := New(Options{Self: self, Storage: d, Journal: d, Fence: fence, Configurations: tab,
+	r := New(Options{Self: self, Storage: storagetest.On(d), Journal: d,
+		Fence: fence, Configurations: tab,
 		EncodeConfiguration: func(c ring.Configuration) []byte { return fmt.Append(nil, c) },
-		Partitions:          4, PromiseSlots: 256, Refused: func(error) bool { return false }, Wall: wall, Logger: slog.New(slog.DiscardHandler)})
+		Partitions:          4, PromiseSlots: 256, Refused: func(error) bool { return false }, Wall: wall, Clock: wall,
+		NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches, Logger: slog.New(slog.DiscardHandler)})
 	ask := func(q message.Request) message.Status {
 		done := make(chan message.Status, 1)
 		q.Key, q.Hash = key, ring.Hash(key)

@@ -70,9 +70,6 @@ func (r *Replica) scanRemains(
 // BeginRepair stops serving p, and returns a ballot that is at least every promise that this replica has made in it.
 // From now on the replica accepts nothing below that. It waits for the disk.
 func (r *Replica) BeginRepair(p ring.Partition, epoch uint32) (record.Ballot, error) {
-	if r.lacks.repairs {
-		return record.Ballot{}, errors.ErrUnsupported
-	}
 	r.noteDamage(p, damage.Lost)
 	if r.sealed.Load() {
 		return record.Ballot{}, errors.New("this node is sealed or hibernating")

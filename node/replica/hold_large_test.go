@@ -9,10 +9,13 @@ import (
 )
 
 // sizing is a disk that knows the sizes of its values without reading them.
-type sizing struct{ *disk }
+type sizing struct {
+	Storage
+	disk *disk
+}
 
 func (d sizing) Preload(_ ring.Partition, _ uint64, key []byte, limit int) int {
-	if size := int(record.Holds(key, d.records[string(key)])); size > limit {
+	if size := int(record.Holds(key, d.disk.records[string(key)])); size > limit {
 		return size
 	}
 	return 0
@@ -25,7 +28,7 @@ func TestAHoldOnALargeValueIsRefusedWithItsSize(t *testing.T) {
 		"on disk":   func(r *rig) { r.disk.cold = true },
 		"on disk, unread": func(r *rig) {
 			r.disk.cold, r.disk.broken = true, errDisk
-			r.use(sizing{r.disk})
+			r.storage = sizing{r.storage, r.disk}
 		},
 	} {
 		// A coordinator of release 0.3.0 names no limit.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -23,15 +24,22 @@ type blobs struct {
 func (r *rig) useBlobs() *blobs {
 	d := &blobs{disk: r.disk}
 	r.disk.cold = true
-	r.use(d)
+	r.storage = sized{storagetest.On(d), d}
 	return d
 }
 
-func (d *blobs) GetWithin(dst []byte, p ring.Partition, hash uint64, key []byte, limit int) ([]byte, bool, int, error) {
+// sized is the storage above blobs, which skips the values beyond a limit.
+type sized struct {
+	Storage
+	blobs *blobs
+}
+
+func (s sized) GetWithin(dst []byte, p ring.Partition, hash uint64, key []byte, limit int) ([]byte, bool, int, error) {
+	d := s.blobs.disk
 	if _, size, _ := d.PeekBallot(p, hash, key); int(size) > limit {
 		return dst, false, int(size), nil
 	}
-	enc, found, err := d.disk.Get(dst, p, hash, key)
+	enc, found, err := d.Get(dst, p, hash, key)
 	return enc, found, 0, err
 }
 

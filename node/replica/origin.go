@@ -23,15 +23,9 @@ type Origin interface {
 	// Peek answers from memory, and does not block. The record is nil for an absent key, and must not be modified.
 	Peek(p ring.Partition, hash uint64, key []byte) (enc []byte, known bool)
 	// Fetch waits until Peek knows the key or the read has failed.
-	Fetch(ctx context.Context, p ring.Partition, hash uint64)
+	Fetch(ctx context.Context, p ring.Partition, hash uint64, key []byte)
 	// Hurry asks for p to be loaded next. It does not block.
 	Hurry(p ring.Partition)
-}
-
-// keyedOrigin is an Origin that reads less, because it is given the key.
-type keyedOrigin interface {
-	Origin
-	FetchKey(ctx context.Context, p ring.Partition, hash uint64, key []byte)
 }
 
 const (
@@ -45,7 +39,7 @@ var errNotLoaded = errors.New("replica: the partition has not been loaded from t
 
 // deferred is the state of the partitions that Defer has named.
 type deferred struct {
-	origin keyedOrigin
+	origin Origin
 	loads  []*deferredLoad // nil for the other partitions
 	left   atomic.Int64    // loads that have not ended
 	// waiting and waitingBytes count the calls that wait for the origin.
@@ -74,7 +68,7 @@ func (r *Replica) CanDefer(ctx context.Context) bool {
 // Defer makes the replica read partitions from origin until Fill has loaded them, in this run or an earlier one. It
 // must precede all messages, in every run.
 func (r *Replica) Defer(origin Origin, partitions []ring.Partition) error {
-	d := &deferred{origin: adaptOrigin(origin), maxBytes: int64(r.opts.QueueBytes)}
+	d := &deferred{origin: origin, maxBytes: int64(r.opts.QueueBytes)}
 	d.loads = make([]*deferredLoad, len(r.parts))
 	for _, p := range partitions {
 		if mark, err := r.opts.Journal.Meta(loadedName(p)); err != nil {
@@ -234,7 +228,7 @@ func (r *Replica) fetchAll(keys [][]byte, patience time.Duration) {
 	for _, key := range keys {
 		hash := ring.Hash(key)
 		p := ring.PartitionOf(hash, len(r.parts))
-		fetches.Go(func() { origin.FetchKey(ctx, p, hash, key) })
+		fetches.Go(func() { origin.Fetch(ctx, p, hash, key) })
 	}
 	fetches.Wait()
 }

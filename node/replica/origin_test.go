@@ -13,6 +13,7 @@ import (
 
 	"kai/node/internal/storage/basefile"
 	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -29,7 +30,7 @@ func (o *slowOrigin) Peek(_ ring.Partition, _ uint64, key []byte) ([]byte, bool)
 	return o.records[string(key)], o.fetched.Load()
 }
 
-func (o *slowOrigin) Fetch(context.Context, ring.Partition, uint64) {
+func (o *slowOrigin) Fetch(context.Context, ring.Partition, uint64, []byte) {
 	time.Sleep(time.Second)
 	o.fetched.Store(true)
 }
@@ -68,6 +69,7 @@ func withDeferring(check func(deferring) error) error {
 	}
 	r := New(Options{
 		Self: self, Storage: s, Journal: s, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now,
+		Clock: time.Now, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 		Configurations:      &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{self}}},
 		EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 		Refused:             func(err error) bool { return errors.Is(err, store.ErrBusy) },

@@ -14,12 +14,6 @@ import (
 	"kai/node/ring"
 )
 
-// Purger is a Storage that can forget a record, in the order of its Puts: afterwards the key was never
-// written. done hears as of a Put.
-type Purger interface {
-	Purge(p ring.Partition, hash uint64, key []byte, done interface{ Committed(error) })
-}
-
 // purges is what a replica knows of the dead records of its partitions.
 type purges struct {
 	// fences has, by partition, the ballot up to which dead records may have been purged: nothing at or
@@ -100,7 +94,7 @@ func (r *Replica) purge(call *message.Call, patient bool) {
 	f := field.PurgeFence(&call.Request)
 	conf := r.opts.Configurations.Configuration(call.Partition)
 	switch {
-	case r.lacks.purges || conf.Epoch != call.Epoch || len(conf.Next) > 0:
+	case conf.Epoch != call.Epoch || len(conf.Next) > 0:
 		call.Reply.Status = message.NotReplica
 	case f.Epoch > call.Epoch || r.tooFarAhead(call, f):
 		call.Reply.Status = message.Invalid
@@ -247,9 +241,6 @@ func (r *Replica) Born() (keys, bytes int64) { return r.born.records.Load(), r.b
 // Purge. It reads the disk.
 func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit int) (message.Dead, error) {
 	dead := message.Dead{Due: -1}
-	if r.lacks.scans {
-		return dead, nil
-	}
 	if r.Unloaded(p) {
 		return dead, errNotLoaded
 	}

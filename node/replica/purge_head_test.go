@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	"kai/node/internal/contract"
 	"kai/node/internal/test/mutant"
 	"kai/node/message"
 	"kai/node/record"
@@ -13,7 +12,7 @@ import (
 
 // overtaken is a storage that calls after once, when it has looked up a head.
 type overtaken struct {
-	contract.Storage
+	Storage
 	after func()
 }
 

@@ -11,7 +11,7 @@ import (
 	"kai/node/ring"
 )
 
-// Purge implements Purger.
+// Purge implements storagetest.Disk.
 func (d *disk) Purge(_ ring.Partition, _ uint64, key []byte, done interface{ Committed(error) }) {
 	d.stage(staged{name: string(key), gone: true, done: done})
 }

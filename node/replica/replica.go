@@ -16,7 +16,6 @@ import (
 
 	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
-	"kai/node/internal/contract"
 	"kai/node/internal/contract/confirmed"
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/contract/receipt"
@@ -26,19 +25,6 @@ import (
 	"kai/node/ring"
 )
 
-// Storage keeps encoded records. Get and Peek append to dst; found=false means never written.
-type Storage interface {
-	// Peek answers from memory; known=false means that only Get can tell.
-	Peek(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found, known bool, err error)
-	// PeekBallot is Peek for the ballot, and for what record.Holds says, alone.
-	PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool)
-	// Get may read the disk. A failed checksum wraps record.ErrCorrupt.
-	Get(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error)
-	// Put stages a write and copies what it needs. done hears exactly once, perhaps before Put
-	// returns: nil when the write is durable. Until then Get and Peek answer without it.
-	Put(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) })
-}
-
 // Configurations holds the configuration of every partition.
 type Configurations interface {
 	Configuration(p ring.Partition) ring.Configuration
@@ -46,7 +32,7 @@ type Configurations interface {
 	Adopt(p ring.Partition, c ring.Configuration) bool
 }
 
-// Options of New.
+// Options of New. Every function is required, unless its comment says otherwise.
 type Options struct {
 	Self           ring.NodeID
 	Storage        Storage
@@ -61,7 +47,7 @@ type Options struct {
 	PromiseSlots int
 	// Refused tells which store errors mean that certainly nothing was done.
 	Refused func(error) bool
-	// NoRoom tells which of those say that the disk is full; nil: none does.
+	// NoRoom tells which of those say that the disk is full.
 	NoRoom func(error) bool
 	// PurgeAge, if there are snapshots, is how long dead records must have been here, as such, before this replica confirms that they may be forgotten: longer than the
 	// newest snapshot is old. 0: for as long as they like; less: never. nil: there are none.
@@ -74,7 +60,7 @@ type Options struct {
 	Confirmed *confirmed.Table
 	// Arrivals keeps the Arrival of accepted proposals for later prepares; nil for none.
 	Arrivals *arrival.Table
-	// Reaches, if not nil, reports whether this node's link to another one works. It must not block.
+	// Reaches reports whether this node's link to another one works. It must not block.
 	Reaches func(ring.NodeID) bool
 	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.
 	ChangeIndexBytes int
@@ -85,7 +71,7 @@ type Options struct {
 	QueueBytes int
 	// Wall tells the time that ballots are held against.
 	Wall func() time.Time
-	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
+	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped.
 	Clock  func() time.Time
 	Logger *slog.Logger
 }
@@ -96,8 +82,7 @@ type Replica struct {
 	notes     receipt.Log
 	holds     holds
 	opts      Options
-	storage   contract.Storage // opts.Storage, completed
-	lacks     lacks
+	storage   Storage
 	parts     []part
 	voting    atomic.Bool
 	sealed    atomic.Bool
@@ -156,7 +141,8 @@ func New(opts Options) *Replica {
 	if n := opts.PromiseSlots; n != message.Leaves && n != 2*message.Leaves && n != leafSlots*message.Leaves {
 		panic(fmt.Sprintf("replica: PromiseSlots is %d; it must be %d, %d or %d", n, message.Leaves, 2*message.Leaves, leafSlots*message.Leaves))
 	}
-	r := &Replica{opts: opts, parts: make([]part, opts.Partitions), adopting: map[ring.Partition]struct{}{},
+	r := &Replica{opts: opts, storage: opts.Storage,
+		parts: make([]part, opts.Partitions), adopting: map[ring.Partition]struct{}{},
 		transfers: newTransfers(opts.Partitions), purges: newPurges(opts.Partitions), cleans: newCleans(opts.Partitions), held: newHeld(opts.Partitions)}
 	if opts.PurgeAge != nil {
 		for p := range r.parts { // nobody knows of an earlier life
@@ -165,7 +151,12 @@ func New(opts Options) *Replica {
 	}
 	r.opts.QueueBytes = cmp.Or(opts.QueueBytes, maxQueuedBytes)
 	r.history.init(opts.Partitions, opts.ChangeIndexBytes)
-	r.storage, r.lacks = r.opts.adapt()
+	if opts.Stored == nil {
+		r.opts.Stored = func(ring.Partition, []byte, record.Ballot) {}
+	}
+	if opts.Attached == nil {
+		r.opts.Attached = func(ring.Partition) {}
+	}
 	r.disk.large = semaphore.NewWeighted(r.largeBudget())
 	r.commits.New = func() any { return &commit{r: r} }
 	r.answers.New = func() any { return new(message.Call) }

@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// disk is a Storage and Journal whose commits the test lets through, or that commits within Put.
+// disk is a storagetest.Disk and a Journal whose commits the test lets through, or that commits within Put.
 type disk struct {
 	mu      sync.Mutex
 	records map[string][]byte
@@ -150,16 +151,19 @@ type rig struct {
 // newRig opens a replica of epoch 1 on what d holds; its first reservation is made and durable.
 func newRig(t *testing.T, d *disk) *rig {
 	r := &rig{t: t, disk: d, now: begun, table: &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{self, "other"}}}}
+	now := func() time.Time { return r.now }
 	var err error
-	if r.fence, err = OpenFence(d, func() time.Time { return r.now }); err != nil {
+	if r.fence, err = OpenFence(d, now); err != nil {
 		t.Fatal(err)
 	}
 	r.Replica = New(Options{
-		Self: self, Storage: d, Journal: d, Fence: r.fence, Configurations: r.table,
+		Self: self, Storage: storagetest.On(d), Journal: d,
+		Fence: r.fence, Configurations: r.table,
 		EncodeConfiguration: func(c ring.Configuration) []byte { return fmt.Append(nil, c) },
 		Partitions:          4, PromiseSlots: 256,
 		Refused: func(err error) bool { return errors.Is(err, errFull) },
-		Wall:    func() time.Time { return r.now }, Logger: slog.New(slog.DiscardHandler),
+		Wall:    now, Clock: now, Logger: slog.New(slog.DiscardHandler),
+		NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 	})
 	if !d.hold && d.refuse == nil {
 		r.fence.Covers(0)
@@ -168,11 +172,8 @@ func newRig(t *testing.T, d *disk) *rig {
 	return r
 }
 
-// use replaces the storage.
-func (r *rig) use(s Storage) {
-	r.opts.Storage = s
-	r.storage, r.lacks = r.opts.adapt()
-}
+// use replaces the disk below the storage.
+func (r *rig) use(d storagetest.Disk) { r.storage = storagetest.On(d) }
 
 // ballot of epoch 1, n ticks from the start of the test's clock.
 func ballot(n int) record.Ballot { return ballotIn(1, n) }

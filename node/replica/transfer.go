@@ -15,14 +15,6 @@ import (
 	"kai/node/ring"
 )
 
-// Scanner is a Storage that can list a partition. Replicas of moving partitions need one.
-type Scanner interface {
-	// Scan calls fn with the partition's records whose keys are greater than after, in the order of
-	// keys: all that were committed before the call, and perhaps some committed since, but none once fn was called. The slices are
-	// valid until fn returns. It ends with fn's first error.
-	Scan(p ring.Partition, after []byte, fn func(key, enc []byte) error) error
-}
-
 // transfers is what a replica knows of the moves of its partitions.
 type transfers struct {
 	// settled has, by partition, the epoch since which no write of an earlier one can become durable
@@ -106,11 +98,6 @@ func (r *Replica) MarkPulled(p ring.Partition, epoch uint32, fence record.Ballot
 // scannable reports whether call may scan the storage now. If not, it is answered, or will be on a
 // goroutine that may wait for the disk.
 func (r *Replica) scannable(call *message.Call, patient bool) bool {
-	if r.lacks.scans {
-		call.Reply.Status = message.NotReplica
-		call.Completion.Done(call)
-		return false
-	}
 	if !patient {
 		r.aside(call)
 	}

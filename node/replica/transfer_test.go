@@ -11,7 +11,7 @@ import (
 	"kai/node/ring"
 )
 
-// Scan implements Scanner; the tests' disk has one partition.
+// Scan implements storagetest.Disk; the tests' disk has one partition.
 func (d *disk) Scan(_ ring.Partition, after []byte, fn func(key, enc []byte) error) error {
 	d.mu.Lock()
 	var keys []string

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/test/storagetest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -146,8 +147,10 @@ func benchReplica(b *testing.B) (*Replica, *Fence) {
 		b.Fatal(err)
 	}
 	return New(Options{
-		Self: self, Storage: d, Journal: d, Fence: fence, Configurations: &table{configuration(1, self)},
+		Self: self, Storage: storagetest.On(d), Journal: d,
+		Fence: fence, Configurations: &table{configuration(1, self)},
 		Partitions: 4, PromiseSlots: 256, Refused: func(error) bool { return false }, Wall: time.Now,
+		Clock: time.Now, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 	}), fence
 }
 

@@ -98,7 +98,7 @@ func (r *Replica) whenAll(call *message.Call, b record.Ballot) {
 // scanOnce finds out the sums that an earlier life left, if that was not done yet, and if nobody scans now: those who wait for that would take the goroutines
 // that read the disk for clients. Whoever is told no sums asks again.
 func (r *Replica) scanOnce(p ring.Partition) error {
-	if r.lacks.scans || r.Unloaded(p) {
+	if r.Unloaded(p) {
 		return nil
 	}
 	t, known := r.leaves(p), 0

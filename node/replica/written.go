@@ -25,9 +25,6 @@ func writtenBitsOf(hash uint64) [2]uint64 {
 
 // trackWrites gives p a filter. p was just cleared and has none, and nobody can write to it.
 func (r *Replica) trackWrites(p ring.Partition) {
-	if r.lacks.scans || r.lacks.purges {
-		return // it could not be cleared
-	}
 	if r.transfers.filters.Add(1) > maxWrittenFilters {
 		r.transfers.filters.Add(-1)
 		return

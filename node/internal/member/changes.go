@@ -21,7 +21,7 @@ func (m *Member) wireChanges(d *DataPath, o *replica.Options) {
 	}
 	logMemory := min(memory/2, changeLogBytes)
 	o.ChangeIndexBytes -= int(logMemory)
-	o.Changes = changelog.New(required(m, changelog.Options{
+	o.Changes = changelog.New(tuned(m, changelog.Options{
 		Partitions: o.Partitions, MemoryBytes: logMemory, Logger: m.log, Now: m.clocks.Cluster,
 		Create: func(start int64) (changelog.File, error) { return d.changeFiles.wrap(m.o.Handover.Create, start) },
 		Since:  d.horizon.Covered,

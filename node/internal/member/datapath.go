@@ -194,20 +194,15 @@ func (m *Member) wireReplication(d *DataPath) error {
 		})),
 	}
 	m.wireChanges(d, &o)
-	var absent []string
 	if d.horizon != nil {
 		o.PurgeAge = d.purgeAge
-	} else {
-		absent = append(absent, "PurgeAge")
 	}
 	if d.journal = m.newJournal(d.Founding.Partitions); d.journal != nil {
 		o.Stored, o.Attached = d.journal.Record, d.journal.Interrupt
-	} else {
-		absent = append(absent, "Stored", "Attached")
 	}
-	d.Replica = replica.New(required(m, o, absent...))
+	d.Replica = replica.New(tuned(m, o))
 	d.Pace = new(pace.Table)
-	d.Coordinator = quorum.New(required(m, quorum.Options{
+	d.Coordinator = quorum.New(tuned(m, quorum.Options{
 		Slot: slot, Stamps: m.Fence, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,

@@ -6,7 +6,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/record"
@@ -15,7 +14,7 @@ import (
 
 func (m *Member) newDrainer() *drain.Drainer {
 	cfg := m.cfg
-	return drain.New(required(m, drain.Options{
+	return drain.New(tuned(m, drain.Options{
 		Self: m.self, View: m.membership.View, SetDraining: m.setDraining, Notice: m.o.Cloud.Notice,
 		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
@@ -61,7 +60,6 @@ func (m *Member) attachDrain(d *DataPath) {
 		Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer, Voting: m.votes(d), Topology: d.Topology,
 		Gate: m.Seal, Meta: m.store, FromSnapshot: f.Snapshot != "", Damaged: d.hasDamage,
 	}
-	var absent []string
 	if a := d.Archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
@@ -75,14 +73,9 @@ func (m *Member) attachDrain(d *DataPath) {
 			}
 			drainable.Backup.FinishLog = d.Continuous.Finish
 			drainable.Backup.Final, drainable.Backup.FinalIncrement = d.thenLog(a.Final), d.thenLog(a.FinalIncrement)
-		} else {
-			absent = []string{"Tail", "FinishLog"}
 		}
-		contract.Require(*drainable.Backup, absent...)
-	} else {
-		absent = []string{"Hibernations"}
 	}
-	m.Drain.Attach(required(m, drainable, absent...))
+	m.Drain.Attach(tuned(m, drainable))
 	d.add("drain", m.Drain.Run)
 	d.add("hung disk", m.watchDisk)
 }

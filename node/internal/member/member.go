@@ -15,7 +15,6 @@ import (
 	"kai/node/internal/base/limits"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract"
 	"kai/node/internal/contract/caller"
 	"kai/node/internal/data/admission"
 	"kai/node/internal/data/keyspace"
@@ -40,6 +39,7 @@ import (
 	"kai/node/message"
 	"kai/node/peer"
 	"kai/node/placement"
+	"kai/node/quorum"
 	"kai/node/replica"
 	"kai/node/ring"
 )
@@ -98,7 +98,7 @@ type Links struct {
 	Dialer peer.Dialer
 	Trust  trust.Credentials
 	// Fixed, if not nil, replaces the links that the member dials. Their other end passes requests to Member.Send.
-	Fixed map[ring.NodeID]contract.Link
+	Fixed map[ring.NodeID]quorum.Link
 }
 
 // Membership is the gossip layer. *membership.Membership implements it.
@@ -219,10 +219,4 @@ func tuned[T any](m *Member, options T) T {
 		m.o.Tune(&options)
 	}
 	return options
-}
-
-// required is tuned for a component that keeps data safe. Its options must have every function but the optional ones.
-func required[T any](m *Member, options T, optional ...string) T {
-	contract.Require(options, optional...)
-	return tuned(m, options)
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract"
 	"kai/node/repair"
 	"kai/node/ring"
 )
@@ -23,7 +22,7 @@ func (m *Member) wireRepair(d *DataPath) {
 	o := repair.Options{
 		Self: m.self, Partitions: d.Founding.Partitions, Configuration: d.Table.Configuration,
 		Chosen: d.Coordinator.Chosen, Rewrite: d.Coordinator.Rewrite, Drop: d.Replica.Drop,
-		Local: contract.Repairable(d.Replica),
+		Local: d.Replica,
 		Hints: d.Hints, Timeout: repairTimeout, Pause: repairInterval, Rest: repairRestRatio, Logger: m.log,
 		Hinted:   d.confirmed.Drop,
 		Peer:     func(id ring.NodeID) repair.Replica { return m.Mesh.Peer(id) },
@@ -45,7 +44,7 @@ func (m *Member) wireRepair(d *DataPath) {
 	if err := d.Replica.ResumeArrivals(m.store.Runs()); err != nil {
 		m.log.Warn("purging waits for the next snapshot; check the disk", "error", err)
 	}
-	d.Repairer = repair.New(required(m, o))
+	d.Repairer = repair.New(tuned(m, o))
 	d.add("repair", d.Repairer.Run)
 	d.add("healing", func(ctx context.Context) error { return d.Repairer.Heal(ctx, d.Founding.Quorum) })
 	d.add("handoff", d.Repairer.HandOff)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/internal/base/limits"
-	"kai/node/internal/contract"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
@@ -20,7 +19,7 @@ import (
 
 // Store holds the member's records. *store.Store implements it.
 type Store interface {
-	contract.Storage
+	replica.Storage
 	topology.Store
 	lifecycle.Store
 	Backlogged() bool
@@ -35,7 +34,7 @@ type Store interface {
 // StoreOptions returns the options of this member's store, apart from where its files are.
 func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Options {
 	overlay, headroom, queue := budget.Store()
-	o := store.Options{
+	return store.Options{
 		Interval:   cfg.Durability == config.DurabilityInterval,
 		CacheBytes: budget.Cache, IndexBytes: budget.Index, TableMemoryBytes: budget.Table,
 		OverlayBytes: overlay, HeadroomBytes: headroom, QueueBytes: queue,
@@ -51,8 +50,6 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 		Salvage:        true,
 		Pace:           m.paceStore,
 	}
-	contract.Require(o, "Disk", "Table")
-	return o
 }
 
 // paceStore has the store's background work share the latency budget with transfers.

@@ -32,7 +32,7 @@ func (m *Member) wireTopology(d *DataPath) {
 		})).Preload
 	}
 	d.pacer = pacer
-	d.Topology = topology.New(required(m, o, "Preload", "Tune"))
+	d.Topology = topology.New(tuned(m, o))
 	d.add("topology", d.Topology.Run)
 	d.add("transfer pacer", pacer.Run)
 	d.add("disk space", func(ctx context.Context) error {

@@ -94,14 +94,9 @@ func (b *Background) Peek(p ring.Partition, hash uint64, key []byte) (enc []byte
 	return nil, false
 }
 
-// Fetch implements replica.Origin.
-func (b *Background) Fetch(ctx context.Context, p ring.Partition, hash uint64) {
-	b.FetchKey(ctx, p, hash, nil)
-}
-
-// FetchKey reads the record of key from the snapshot into the cache, or all records of its leaf if key is nil. It
-// reports no error: after a failure Peek does not know the key, and the replica answers Busy.
-func (b *Background) FetchKey(ctx context.Context, p ring.Partition, hash uint64, key []byte) {
+// Fetch implements replica.Origin. It reads the record of key from the snapshot into the cache, or all records of its
+// leaf if key is nil. It reports no error: after a failure Peek does not know the key, and the replica answers Busy.
+func (b *Background) Fetch(ctx context.Context, p ring.Partition, hash uint64, key []byte) {
 	select {
 	case <-b.lookupsEnabled:
 	case <-b.lookupCtx.Done():

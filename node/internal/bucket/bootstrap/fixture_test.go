@@ -15,6 +15,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/storagetest"
 	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/repair"
@@ -81,6 +82,7 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 	options := replica.Options{
 		Self: "a", Storage: s, Journal: s, Fence: fence, Configurations: table, Partitions: partitions,
 		PromiseSlots: 1024, Wall: time.Now, Logger: discard,
+		Clock: time.Now, Reaches: storagetest.Reaches,
 		Refused: func(err error) bool { return errors.Is(err, store.ErrBusy) },
 		NoRoom:  func(err error) bool { return errors.Is(err, store.ErrFull) },
 	}

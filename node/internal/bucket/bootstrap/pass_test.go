@@ -220,10 +220,10 @@ func TestLoadYieldsToLookupsThatSucceed(t *testing.T) {
 				cached := func() ([]backup.Item, int64, error) { return nil, 0, nil }
 				_, err := b.leaves.Load().records.get(ctx, lookupID{}, cached)
 				check(t, err)
-				b.Fetch(ctx, 0, 0)
+				b.Fetch(ctx, 0, 0, nil)
 			case "fails":
 				b.endLookups()
-				b.Fetch(ctx, 0, 0)
+				b.Fetch(ctx, 0, 0, nil)
 			}
 			l := &loader{
 				attempt: a, manifest: m, queue: &b.queue, throttled: b.throttled, lookups: &b.lookups,

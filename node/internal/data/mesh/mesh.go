@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/peer"
+	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -30,7 +30,7 @@ type Membership interface {
 type Mesh struct {
 	links   atomic.Pointer[map[ring.NodeID]link] // replaced, never modified
 	local   atomic.Pointer[Local]                // nil until Attach
-	fixed   map[ring.NodeID]contract.Link        // see Fix
+	fixed   map[ring.NodeID]quorum.Link          // see Fix
 	check   func(*message.Request)               // see Check
 	routing sync.Mutex                           // held while routes are computed and installed
 	zones   zoneMeter
@@ -49,7 +49,7 @@ func New() *Mesh {
 }
 
 // Fix gives a mesh that never runs its links. Call it before Attach.
-func (m *Mesh) Fix(links map[ring.NodeID]contract.Link) { m.fixed = links }
+func (m *Mesh) Fix(links map[ring.NodeID]quorum.Link) { m.fixed = links }
 
 // Check shows each request for another node to check before it is sent, in the simulators' build. Call it before Peer.
 func (m *Mesh) Check(check func(*message.Request)) { m.check = check }

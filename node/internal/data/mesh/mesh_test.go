@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/pace"
 	"kai/node/peer"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -23,7 +24,7 @@ func attached(t testing.TB) (*Mesh, *quorum.Coordinator) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := quorum.New(quorum.Options{Wall: time.Now, Timeout: time.Second})
+	c := quorum.New(quorum.Options{Wall: time.Now, Timeout: time.Second, Pace: new(pace.Table)})
 	m.Attach(Local{Self: "self", Quorum: f.Quorum, Table: table, Replica: new(replica.Replica), Router: c})
 	return m, c
 }

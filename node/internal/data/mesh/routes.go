@@ -1,8 +1,9 @@
 package mesh
 
 import (
+	"time"
+
 	"kai/node/internal/base/invariant"
-	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/quorum"
@@ -20,7 +21,7 @@ type Local struct {
 	Self    ring.NodeID
 	Quorum  ring.Quorum
 	Table   cluster.Table
-	Replica contract.Voter
+	Replica quorum.Local
 	Router  Router
 }
 
@@ -43,7 +44,7 @@ func (m *Mesh) reroute() {
 }
 
 func (m *Mesh) installRoutes(l *Local) {
-	l.Router.SetRoutes(quorum.NewRoutes(cluster.Configurations(l.Table), l.Quorum, l.Self, m.Peer))
+	l.Router.SetRoutes(quorum.NewRoutes(cluster.Configurations(l.Table), l.Quorum, l.Self, l.Replica, m.linkTo))
 }
 
 // Adopted updates the route of one partition. The table's writer calls it, so c is the newest configuration of p.
@@ -51,7 +52,7 @@ func (m *Mesh) Adopted(p ring.Partition, c ring.Configuration) {
 	m.routing.Lock()
 	defer m.routing.Unlock()
 	if local := m.local.Load(); local != nil { // otherwise Attach finds c in the table
-		local.Router.SetRoutes(local.Router.Routes().With(p, c, m.Peer))
+		local.Router.SetRoutes(local.Router.Routes().With(p, c, m.linkTo))
 	}
 }
 
@@ -60,6 +61,10 @@ func (m *Mesh) Peer(id ring.NodeID) quorum.Replica {
 	if local := m.local.Load(); local != nil && id == local.Self {
 		return local.Replica
 	}
+	return m.linkTo(id)
+}
+
+func (m *Mesh) linkTo(id ring.NodeID) quorum.Link {
 	if l, ok := (*m.links.Load())[id]; ok {
 		return m.checked(l.Client)
 	}
@@ -69,7 +74,7 @@ func (m *Mesh) Peer(id ring.NodeID) quorum.Replica {
 	return unknownNode{}
 }
 
-func (m *Mesh) checked(l contract.Link) contract.Link {
+func (m *Mesh) checked(l quorum.Link) quorum.Link {
 	if invariant.Enabled && m.check != nil {
 		return checkedLink{l, m}
 	}
@@ -78,7 +83,7 @@ func (m *Mesh) checked(l contract.Link) contract.Link {
 
 // checkedLink holds the mesh instead of its function, because the coordinator compares links.
 type checkedLink struct {
-	contract.Link
+	quorum.Link
 	mesh *Mesh
 }
 
@@ -95,5 +100,7 @@ func (unknownNode) Send(call *message.Call) {
 	call.Completion.Done(call)
 }
 
-func (unknownNode) Flush()        {}
-func (unknownNode) Healthy() bool { return false }
+func (unknownNode) Backlog() time.Duration { return 0 }
+func (unknownNode) Hedged()                {}
+func (unknownNode) Flush()                 {}
+func (unknownNode) Healthy() bool          { return false }

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -21,8 +20,8 @@ import (
 
 // Replica is the local replica. *replica.Replica implements it.
 type Replica interface {
-	contract.Sender
-	contract.Receiver
+	placement.Replica
+	placement.Local
 	Held() (records, bytes uint64)
 	Heads(p ring.Partition, after []byte, visit func(key, head []byte, omitted int) error) error
 	Unloaded(ring.Partition) bool
@@ -142,7 +141,6 @@ func New(o Options) *Topology {
 		DiskFull:      func(id ring.NodeID) bool { return t.seen().Node(id).Full },
 		Everybody:     func() []ring.NodeID { return t.seen().Alive() },
 	}
-	contract.Require(moves, "ReadSnapshot", "Preload")
 	if o.Tune != nil {
 		o.Tune(&moves)
 	}

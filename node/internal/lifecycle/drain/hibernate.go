@@ -164,7 +164,7 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 // probe checks that the bucket takes writes. A suspended node needs one to resume, so a bucket that only answers reads
 // would turn a restart into an outage. An idle stop has probed before it began.
 func (s *stop) probe(ctx context.Context) error {
-	if s.c.Backup.Probe == nil || s.idle != nil || s.Hibernating() {
+	if s.idle != nil || s.Hibernating() {
 		return nil
 	}
 	return s.c.Backup.Probe(ctx)

@@ -105,7 +105,7 @@ type Topology interface {
 type Backup struct {
 	// Freeze makes the node refuse all writes until it exits. See seal.Seal.Freeze.
 	Freeze func(ctx context.Context, grace time.Duration) error
-	// Probe checks that the bucket can be written. It may be nil.
+	// Probe checks that the bucket can be written.
 	Probe func(context.Context) error
 	// Final begins or joins the named snapshot, reading through a repair.Merger, and returns nil once it is complete.
 	// turn is how long the snapshot must stall before this node uploads a partition.

@@ -94,6 +94,7 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 			Quorum: q, Table: w.table, Peers: func(id ring.NodeID) quorum.Replica { return w.node(id) },
 			Voting: func() bool { return !n.failed.Load() }, Topology: n,
 			Backup: &Backup{
+				Probe:  func(context.Context) error { return nil },
 				Freeze: func(context.Context, time.Duration) error { n.frozen.Store(true); return nil },
 				Final:  w.final, Leave: func(context.Context) {},
 				Newest: func() time.Time { return time.Date(1999, 1, 2, 3, 4, 5, 0, time.UTC) },
