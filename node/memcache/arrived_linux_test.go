@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/testwait"
 	"kai/node/record"
 )
@@ -27,8 +28,9 @@ type loadedServer struct {
 	refuses        atomic.Bool
 }
 
-func (s *loadedServer) Session() Session { return s }
-func (*loadedServer) Close()             {}
+func (s *loadedServer) Open(session.Client) session.Session { return s }
+func (*loadedServer) Release()                              {}
+func (*loadedServer) Close()                                {}
 
 func (s *loadedServer) Execute(ops []record.Op, results []record.Result) time.Duration {
 	if !s.hurried.Load() {

@@ -22,17 +22,14 @@ func (c *conn) identified(e caller.Erasure) caller.Erasure {
 }
 
 func (c *conn) runFlush(admin Admin, delay time.Duration) error {
-	if a, ok := admin.(caller.Auditor); ok {
-		return a.AuditedFlush(c.owner.ctx, c.identified(caller.Erasure{Delay: delay}))
-	}
-	return admin.FlushAll(c.owner.ctx, delay)
+	return admin.FlushAll(c.owner.ctx, c.identified(caller.Erasure{Delay: delay}))
 }
 
 // audit is kai_audit delete_prefix <prefix in base64> <keys>. It deletes nothing. kai delete --prefix sends it first,
 // because a node cannot tell the deletions that follow from any others.
 func (c *conn) audit(words [][]byte) {
-	a, audits := c.server.opt.Admin.(caller.Auditor)
-	if !audits || len(words) != 3 || string(words[0]) != "delete_prefix" {
+	a := c.server.opt.Admin
+	if a == nil || len(words) != 3 || string(words[0]) != "delete_prefix" {
 		c.unsupported(lineError)
 		return
 	}

@@ -21,7 +21,7 @@ func (a *auditingAdmin) Audit(e caller.Erasure) string {
 	return "TIME"
 }
 
-func (a *auditingAdmin) AuditedFlush(_ context.Context, e caller.Erasure) error {
+func (a *auditingAdmin) FlushAll(_ context.Context, e caller.Erasure) error {
 	a.Audit(e)
 	return errors.New("no quorum")
 }

@@ -16,14 +16,16 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 
 // trivial is a Store that costs nothing: every get finds the same value, everything else is Stored.
 type trivial struct{ value []byte }
 
-func (t trivial) Session() Session { return t }
-func (t trivial) Close()           {}
+func (t trivial) Open(session.Client) session.Session { return t }
+func (t trivial) Release()                            {}
+func (t trivial) Close()                              {}
 
 func (t trivial) Execute(ops []record.Op, results []record.Result) time.Duration {
 	for i := range ops {

@@ -12,7 +12,7 @@ const (
 	// evictAfter is how long a client may keep its connection waiting while others wait for memory.
 	evictAfter = 10 * time.Second
 
-	lineOverloaded = "SERVER_ERROR unavailable (not applied): " + DetailOverloaded + "\r\n"
+	lineOverloaded = "SERVER_ERROR unavailable (not applied): overloaded; retry later\r\n"
 	lineEvicted    = "CLIENT_ERROR request incomplete while other clients needed its memory\r\n"
 
 	lineUploadStalled = "CLIENT_ERROR request incomplete after 150 s without data; check the network\r\n"
@@ -231,7 +231,7 @@ func (c *conn) awaitSlot(class *bufferClass, complete bool) bool {
 
 func (c *conn) openSession() {
 	c.caller.Peer, c.caller.Client = c.socket.peerAddr(), c.client
-	c.session = c.server.opt.Open(session.Client{
+	c.session = c.server.opt.Store.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.group.ordered },
 		Noreply: func() bool { return c.group.noreply && !c.life.late.Load() },
 		Arrival: c.groupArrival, HiddenArrival: c.hiddenArrival,

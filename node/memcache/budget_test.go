@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/testwait"
 	"kai/node/record"
 )
@@ -24,10 +25,12 @@ type hooked struct {
 	after func(ops []record.Op, results []record.Result)
 }
 
-func (h hooked) Session() Session { return hookedSession{h.model.Session(), h.after} }
+func (h hooked) Open(c session.Client) session.Session {
+	return hookedSession{h.model.Open(c), h.after}
+}
 
 type hookedSession struct {
-	Session
+	session.Session
 	after func(ops []record.Op, results []record.Result)
 }
 
@@ -40,10 +43,7 @@ func (s hookedSession) Execute(ops []record.Op, results []record.Result) time.Du
 func TestPipelinesShareOneLargeBuffer(t *testing.T) {
 	const clients, sets, size = 8, 10, 300_000
 	var holding atomic.Int32
-	store := hooked{newModel(), func(ops []record.Op, _ []record.Result) {
-		if len(ops) == 0 {
-			return
-		}
+	store := hooked{newModel(), func([]record.Op, []record.Result) {
 		if holding.Add(1) > 1 {
 			t.Error("two connections hold a large value, but the budget has one buffer")
 		}
@@ -96,7 +96,7 @@ func TestStalledClientLosesItsBufferToAWaitingOne(t *testing.T) {
 func TestDeferredGetsAreExecutedAgain(t *testing.T) {
 	store := hooked{newModel(), func(ops []record.Op, results []record.Result) {
 		for i := 1; i < len(ops) && ops[0].Kind == record.Get; i++ {
-			results[i] = record.Result{Status: record.Unavailable, Detail: DetailDeferred}
+			results[i] = record.Deferred.Result()
 		}
 	}}
 	_, addr := start(t, Options{Store: store})
@@ -110,7 +110,7 @@ func TestDeferredGetsAreExecutedAgain(t *testing.T) {
 func TestOverloadIsCounted(t *testing.T) {
 	store := hooked{newModel(), func(_ []record.Op, results []record.Result) {
 		for i := range results {
-			results[i] = record.Result{Status: record.Unavailable, Detail: DetailOverloaded}
+			results[i] = record.Overloaded.Result()
 		}
 	}}
 	s, addr := start(t, Options{Store: store})
@@ -126,10 +126,12 @@ type overloaded struct {
 	refusals int
 }
 
-func (o overloaded) Session() Session { return &overloadedSession{o.model.Session(), o.refusals} }
+func (o overloaded) Open(c session.Client) session.Session {
+	return &overloadedSession{o.model.Open(c), o.refusals}
+}
 
 type overloadedSession struct {
-	Session
+	session.Session
 	refusals int
 }
 
@@ -138,7 +140,7 @@ func (s *overloadedSession) Execute(ops []record.Op, results []record.Result) ti
 		return s.Session.Execute(ops, results)
 	}
 	for i := range results {
-		results[i] = record.Result{Status: record.Unavailable, Detail: DetailOverloaded}
+		results[i] = record.Overloaded.Result()
 	}
 	return 2 * retryFor
 }

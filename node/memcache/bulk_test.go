@@ -26,9 +26,11 @@ func TestDataCommandsReadFromAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file, o := newUserFile(t, testUsers+"reads cart nearest\n"), permissive(newModel())
 		var alone bool
-		open := adapt(o.Store)
+		open := o.Store.Open
 		o.Security.Users, o.NearestReads = file.Load, true
-		o.Open = func(client session.Client) session.Session { return nearestSpy{open(client), client, &alone} }
+		o.Store = session.Opener(func(client session.Client) session.Session {
+			return nearestSpy{open(client), client, &alone}
+		})
 		s := NewServer(o)
 		check := func(in string, want bool) {
 			t.Helper()

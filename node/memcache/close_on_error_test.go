@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/mutant"
 	"kai/node/record"
 )
@@ -19,7 +20,8 @@ func failingAt(status record.Status) *model {
 	m.fail = func(op *record.Op) (record.Result, bool) {
 		return record.Result{Status: status}, string(op.Key) == "bad"
 	}
-	m.Session().Execute([]record.Op{{Kind: record.Set, Key: []byte("k"), Value: []byte("v")}}, make([]record.Result, 1))
+	set := record.Op{Kind: record.Set, Key: []byte("k"), Value: []byte("v")}
+	m.Open(session.Client{}).Execute([]record.Op{set}, make([]record.Result, 1))
 	return m
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 
@@ -21,11 +22,11 @@ type spy struct {
 
 func newSpy() *spy { return &spy{modelSession: modelSession{newModel()}} }
 
-func (s *spy) Session() Session { return s }
+func (s *spy) Open(session.Client) session.Session { return s }
 
 func (s *spy) Execute(ops []record.Op, results []record.Result) time.Duration {
 	for ; s.deferring && len(ops) > 1; ops = ops[:len(ops)-1] {
-		results[len(ops)-1] = record.Result{Status: record.Unavailable, Detail: DetailDeferred}
+		results[len(ops)-1] = record.Deferred.Result()
 	}
 	var group []string
 	s.mu.Lock()

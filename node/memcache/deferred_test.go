@@ -58,7 +58,8 @@ func TestMutationsBehindADeferredOneAreAnsweredOnceAndInPlace(t *testing.T) {
 	} {
 		var applied []string
 		server := NewServer(Options{
-			Order: OrderKey, Open: func(session.Client) session.Session { return &deferring{t: t, applied: &applied} },
+			Order: OrderKey,
+			Store: session.Opener(func(session.Client) session.Session { return &deferring{t: t, applied: &applied} }),
 		})
 		replies := strings.ReplaceAll(pipeline(server, c.lines), "\r\n", ";")
 		if got := strings.Join(applied, " "); got != c.applied || replies != c.replies {
@@ -70,7 +71,8 @@ func TestMutationsBehindADeferredOneAreAnsweredOnceAndInPlace(t *testing.T) {
 func TestADeferredNoreplyCommandIsExecutedOnce(t *testing.T) {
 	var applied []string
 	server := NewServer(Options{
-		Order: OrderKey, Open: func(session.Client) session.Session { return &deferring{t: t, applied: &applied} },
+		Order: OrderKey,
+		Store: session.Opener(func(session.Client) session.Session { return &deferring{t: t, applied: &applied} }),
 	})
 	replies := pipeline(server, "incr a 1 noreply;incr B 1 noreply;incr C 1 noreply;incr d 1")
 	if got := strings.Join(applied, " "); got != "ad B C" || replies != "100\r\n" {

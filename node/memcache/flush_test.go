@@ -4,7 +4,8 @@ import (
 	"context"
 	"io"
 	"testing"
-	"time"
+
+	"kai/node/internal/contract/caller"
 )
 
 // slowFlush is an Admin whose FlushAll takes as long as it may.
@@ -13,7 +14,7 @@ type slowFlush struct {
 	began chan struct{}
 }
 
-func (a slowFlush) FlushAll(ctx context.Context, _ time.Duration) error {
+func (a slowFlush) FlushAll(ctx context.Context, _ caller.Erasure) error {
 	close(a.began)
 	<-ctx.Done()
 	return ctx.Err()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/testwait"
 	"kai/node/rawio"
@@ -109,7 +110,7 @@ func (s *stepped) finish(replies, value string) error {
 	s.close()
 	got, _ := io.ReadAll(s.client) // a reset ends the replies too
 	results := make([]record.Result, 1)
-	s.model.Session().Execute([]record.Op{{Kind: record.Get, Key: []byte("k")}}, results)
+	s.model.Open(session.Client{}).Execute([]record.Op{{Kind: record.Get, Key: []byte("k")}}, results)
 	if stored := string(results[0].Value); stored != value {
 		return fmt.Errorf("the Store holds %q, want %q", stored, value)
 	}
@@ -188,9 +189,9 @@ func TestHalfClosedLoadIsNotJudgedByItsOwnCommands(t *testing.T) {
 // sluggish is a Store that reports a long time for each group.
 type sluggish struct{ Store }
 
-func (s sluggish) Session() Session { return sluggishSession{s.Store.Session()} }
+func (s sluggish) Open(c session.Client) session.Session { return sluggishSession{s.Store.Open(c)} }
 
-type sluggishSession struct{ Session }
+type sluggishSession struct{ session.Session }
 
 func (s sluggishSession) Execute(ops []record.Op, results []record.Result) time.Duration {
 	s.Session.Execute(ops, results)

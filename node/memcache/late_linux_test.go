@@ -18,9 +18,9 @@ import (
 func watchArrivals(see func(at time.Duration, exempt bool)) func(*Options) {
 	return func(o *Options) {
 		m := o.Store.(*model)
-		o.Open = func(client session.Client) session.Session {
-			return adapt(hooked{m, func([]record.Op, []record.Result) { see(client.Arrival()) }})(client)
-		}
+		o.Store = session.Opener(func(client session.Client) session.Session {
+			return hooked{m, func([]record.Op, []record.Result) { see(client.Arrival()) }}.Open(client)
+		})
 	}
 }
 
@@ -162,10 +162,10 @@ func TestAPauseBoundsTheAgeOfInput(t *testing.T) {
 		var earliest time.Duration
 		s := newStepped(t, c.transport, func(o *Options) {
 			m := o.Store.(*model)
-			o.Open = func(client session.Client) session.Session {
+			o.Store = session.Opener(func(client session.Client) session.Session {
 				see := func([]record.Op, []record.Result) { earliest = client.HiddenArrival() }
-				return adapt(hooked{m, see})(client)
-			}
+				return hooked{m, see}.Open(client)
+			})
 		})
 		s.establish(t)
 		began := clock.Now()

@@ -36,11 +36,13 @@ type opRecorder struct {
 }
 
 type recordedSession struct {
-	Session
+	session.Session
 	to *opRecorder
 }
 
-func (r *opRecorder) Session() Session { return recordedSession{r.model.Session(), r} }
+func (r *opRecorder) Open(c session.Client) session.Session {
+	return recordedSession{r.model.Open(c), r}
+}
 
 func (s recordedSession) Execute(ops []record.Op, results []record.Result) time.Duration {
 	for _, op := range ops {

@@ -16,46 +16,16 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"kai/node/internal/contract/caller"
 	"kai/node/internal/contract/session"
-	"kai/node/record"
 )
 
-// Store executes operations; met by the quorum coordinator.
+// Store executes operations.
 type Store interface {
-	// Session opens a session for one connection. It does not block. A connection opens its session
-	// with its first operation, so connections that never ask for anything cost the Store nothing.
-	Session() Session
+	// Open opens a session for one connection. It does not block. A connection opens its session with its first
+	// operation, so connections that never ask for anything cost the Store nothing.
+	Open(session.Client) session.Session
 }
-
-// Session belongs to one connection and is used by one goroutine at a time.
-//
-// A Session that makes operations wait may implement SetAbandoned(func() bool). Execute may call that function to
-// learn whether the client has given up.
-type Session interface {
-	// Execute runs ops and fills results, which has the same length. It blocks until all of them are
-	// decided, at most the request timeout. Operations on different keys may take effect in any
-	// order; operations on one key take effect in the order of ops.
-	//
-	// Op.Key and Op.Value stay valid until Execute returns, and not longer. Result.Value must stay
-	// valid until the next Execute or Close. results arrive zeroed.
-	//
-	// It returns how long it took, which is what latencies count.
-	//
-	// Execute without ops returns at once: it tells that the values of the last results are done
-	// with. A connection calls it so before it waits for its client, if those values were large.
-	Execute(ops []record.Op, results []record.Result) time.Duration
-	// Close releases what the session holds.
-	Close()
-}
-
-// Details of record.Unavailable results with which a Session ends a group early. Every result behind one has the same.
-const (
-	// DetailDeferred asks for the operation to be executed again once the replies before it are written. It keeps a
-	// Session from holding many large values at once. The first operation of a group is never deferred.
-	DetailDeferred = "deferred"
-	// DetailOverloaded refuses an operation that could not be admitted.
-	DetailOverloaded = "overloaded; retry later"
-)
 
 // Admin answers the commands that do not act on one key.
 type Admin interface {
@@ -63,16 +33,17 @@ type Admin interface {
 	// itself (curr_items, bytes, evictions, limit_maxbytes, …) replaces the server's. A name or value
 	// holds no white space but single spaces.
 	Stats(emit func(name, value string))
-	// FlushAll makes all present records expire after delay. It is called only with
-	// Options.FlushAll; an error becomes a SERVER_ERROR. ctx ends when the server is to end, which waits for it.
-	FlushAll(ctx context.Context, delay time.Duration) error
+	// FlushAll makes all present records expire after the erasure's delay, and leaves a trace as Audit does. It is
+	// called only with Options.FlushAll; an error becomes a SERVER_ERROR. ctx ends when the server stops, which waits
+	// for the call.
+	FlushAll(ctx context.Context, e caller.Erasure) error
+	// Audit leaves a trace of an erasure that a client announces, and returns the time for a restore that undoes it.
+	Audit(caller.Erasure) (restoreTime string)
 }
 
-// Options configures a Server. Store or Open is required; every other field has a usable zero value.
+// Options configures a Server. Store is required; every other field has a usable zero value.
 type Options struct {
 	Store Store
-	// Open takes the place of Store in a Kai node. Other programs leave it nil.
-	Open session.Opener
 	// AwaitStart delays commands on keys, flush_all and listings while the Store is starting. It returns when they
 	// should be tried. A connection stops calling it once it has reported started. It may be nil.
 	AwaitStart func(context.Context) (waited, started bool)
@@ -120,15 +91,14 @@ type Options struct {
 	Upgraded func() bool
 	// Order selects which pipelined commands may run concurrently (KAI_PIPELINE_ORDER).
 	Order Order
-	// OrderedGroups reports whether the sessions of Open obey session.Client.InOrder. Other programs leave it nil.
+	// OrderedGroups reports whether the Store's sessions obey session.Client.InOrder; nil means false.
 	OrderedGroups func() bool
 	// Yields, if not nil, reports whether the Store lets a late write yield to a newer one. While it does not, a write
 	// is refused if its client has timed out before it was read.
 	Yields func() bool
 	// ReadGuard, if not nil, keeps a set from replacing a value that its client may have taken for absent.
 	ReadGuard ReadGuard
-	// NearestReads sets session.Client.Nearest for users without a rule of their own (KAI_READS). Other programs leave
-	// it false.
+	// NearestReads sets session.Client.Nearest for users without a rule of their own (KAI_READS).
 	NearestReads bool
 	// CloseOnError closes a connection in the place of a SERVER_ERROR, other than that for a value's size (KAI_ERRORS).
 	// It does the same when it refuses flush_all in the text protocol.
@@ -155,9 +125,6 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.Open == nil {
-		o.Open = adapt(o.Store)
-	}
 	if o.Version == "" {
 		o.Version = "1.6.27"
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/testwait"
 	"kai/node/record"
 )
@@ -88,9 +89,10 @@ type holding struct {
 
 type holdingSession struct{ *holding }
 
-func (h *holding) Session() Session { return &holdingSession{h} }
+func (h *holding) Open(session.Client) session.Session { return &holdingSession{h} }
 
-func (s *holdingSession) Close() {}
+func (s *holdingSession) Close()   {}
+func (s *holdingSession) Release() { s.Execute(nil, nil) }
 
 func (s *holdingSession) Execute(ops []record.Op, results []record.Result) time.Duration {
 	took := trivial{s.value}.Execute(ops, results)

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/caller"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/testwait"
 	"kai/node/record"
 )
@@ -33,12 +35,14 @@ func newModel() *model {
 
 type modelSession struct{ *model }
 
-func (m *model) Session() Session {
+func (m *model) Open(session.Client) session.Session {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sessions++
 	return modelSession{m}
 }
+
+func (modelSession) Release() {}
 
 func (s modelSession) Close() {
 	s.mu.Lock()
@@ -85,18 +89,20 @@ func (m *model) waitClosed(t *testing.T) {
 	})
 }
 
-// Stats and FlushAll make model an Admin.
+// Stats, Audit and FlushAll make model an Admin.
 func (m *model) Stats(emit func(name, value string)) {
 	emit("curr_items", "7")
 	emit("kai_node", "0123456789abcdef")
 	emit("kai_cluster_id", "")
 }
 
-func (m *model) FlushAll(_ context.Context, delay time.Duration) error {
+func (*model) Audit(caller.Erasure) string { return "" }
+
+func (m *model) FlushAll(_ context.Context, e caller.Erasure) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range m.records {
-		if at := uint32(m.now().Add(delay).Unix()); r.Expiry == 0 || r.Expiry > at {
+		if at := uint32(m.now().Add(e.Delay).Unix()); r.Expiry == 0 || r.Expiry > at {
 			r.Expiry = at
 		}
 	}

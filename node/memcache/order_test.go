@@ -34,15 +34,18 @@ func newRecorder(delay time.Duration) *recorder {
 	return &recorder{modelSession: modelSession{newModel()}, delay: delay}
 }
 
-func (r *recorder) Session() Session { return r }
+func (r *recorder) Open(session.Client) session.Session { return r }
 
-func (r *recorder) Execute(ops []record.Op, results []record.Result) time.Duration {
+// Release spoils the values that the connection may no longer use.
+func (r *recorder) Release() {
 	for _, v := range r.values {
 		clear(v)
 	}
-	if r.values = nil; len(ops) == 0 {
-		return 0
-	}
+	r.values = nil
+}
+
+func (r *recorder) Execute(ops []record.Op, results []record.Result) time.Duration {
+	r.Release()
 	time.Sleep(r.delay)
 	r.modelSession.Execute(ops, results)
 	var keys []byte
@@ -231,9 +234,9 @@ func (r orderedRecorder) Execute(ops []record.Op, results []record.Result) time.
 func orderedServer(r *recorder, order Order, upgraded bool) *Server {
 	return NewServer(Options{
 		Order: order, OrderedGroups: func() bool { return upgraded },
-		Open: func(client session.Client) session.Session {
+		Store: session.Opener(func(client session.Client) session.Session {
 			return orderedRecorder{r, client.InOrder}
-		},
+		}),
 	})
 }
 

@@ -13,28 +13,27 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/testwait"
 	"kai/node/record"
 )
 
-// gate is a Store whose Execute waits, if it is asked for something.
+// gate is a Store whose Execute waits.
 type gate struct {
 	*model
 	entered, open chan struct{}
 }
 
-func (g gate) Session() Session { return gateSession{g, g.model.Session()} }
+func (g gate) Open(c session.Client) session.Session { return gateSession{g, g.model.Open(c)} }
 
 type gateSession struct {
 	g gate
-	Session
+	session.Session
 }
 
 func (s gateSession) Execute(ops []record.Op, results []record.Result) time.Duration {
-	if len(ops) > 0 {
-		s.g.entered <- struct{}{}
-		<-s.g.open
-	}
+	s.g.entered <- struct{}{}
+	<-s.g.open
 	return s.Session.Execute(ops, results)
 }
 
@@ -350,9 +349,9 @@ func TestClientsThatLeaveUnseen(t *testing.T) {
 // weary is a Store that says that everything takes it a second.
 type weary struct{ gate }
 
-func (w weary) Session() Session { return wearySession{w.gate.Session()} }
+func (w weary) Open(c session.Client) session.Session { return wearySession{w.gate.Open(c)} }
 
-type wearySession struct{ Session }
+type wearySession struct{ session.Session }
 
 func (s wearySession) Execute(ops []record.Op, results []record.Result) time.Duration {
 	s.Session.Execute(ops, results)

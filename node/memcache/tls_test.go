@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/test/securetest"
 	"kai/node/internal/test/testwait"
 	"kai/node/record"
@@ -242,17 +243,16 @@ func TestDrainUnderTLS(t *testing.T) {
 
 // asking is a Store whose Execute waits, and then reports whether its client has given up.
 type asking struct {
-	Session
+	session.Session
 	abandoned func() bool
 	entered   chan struct{}
 	ask       chan chan bool
 }
 
-type storeFunc func() Session
-
-func (f storeFunc) Session() Session { return f() }
-
-func (a *asking) SetAbandoned(f func() bool) { a.abandoned = f }
+func (a *asking) Open(c session.Client) session.Session {
+	a.abandoned = c.Abandoned
+	return a
+}
 
 func (a *asking) Execute(ops []record.Op, results []record.Result) time.Duration {
 	a.entered <- struct{}{}
@@ -264,8 +264,8 @@ func (a *asking) Execute(ops []record.Op, results []record.Result) time.Duration
 
 func TestAbandonedUnderTLS(t *testing.T) {
 	m := newModel()
-	a := &asking{Session: m.Session(), entered: make(chan struct{}), ask: make(chan chan bool)}
-	o := Options{Store: storeFunc(func() Session { return a })}
+	a := &asking{Session: m.Open(session.Client{}), entered: make(chan struct{}), ask: make(chan chan bool)}
+	o := Options{Store: a}
 	config := withTLS(t, &o)
 	_, addr := start(t, o)
 	abandoned := func() bool {

@@ -8,21 +8,26 @@ import (
 	"time"
 
 	"kai/node/internal/contract/caller"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 
 // parentLog is a Store for one connection that notes the parent of each operation.
 type parentLog struct {
-	inner  Session
+	inner  session.Session
 	caller *caller.Caller
 
 	mu   sync.Mutex
 	seen []string
 }
 
-func (l *parentLog) Session() Session           { return l }
-func (l *parentLog) SetCaller(c *caller.Caller) { l.caller = c }
-func (l *parentLog) Close()                     { l.inner.Close() }
+func (l *parentLog) Open(c session.Client) session.Session {
+	l.caller = c.Caller
+	return l
+}
+
+func (l *parentLog) Release() { l.inner.Release() }
+func (l *parentLog) Close()   { l.inner.Close() }
 
 func (l *parentLog) Execute(ops []record.Op, results []record.Result) time.Duration {
 	l.mu.Lock()
@@ -53,7 +58,7 @@ func tracedCommands() string {
 
 func TestTraceparentBelongsToItsCommand(t *testing.T) {
 	m := newModel()
-	log, o := &parentLog{inner: m.Session()}, permissive(m)
+	log, o := &parentLog{inner: m.Open(session.Client{})}, permissive(m)
 	o.Store = log
 	_, addr := start(t, o)
 	nc := dial(t, addr)

@@ -175,7 +175,7 @@ func TestUnreadRepliesKeepNoReservedBuffer(t *testing.T) {
 	for _, request := range []string{setOf("k", 50_000), "get" + strings.Repeat(" k", 25_000) + "\r\n"} {
 		executed := make(chan struct{}, 1)
 		store := hooked{newModel(), func(ops []record.Op, _ []record.Result) {
-			if len(ops) > 0 && len(executed) == 0 {
+			if len(executed) == 0 {
 				executed <- struct{}{}
 			}
 		}}

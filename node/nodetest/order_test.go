@@ -66,9 +66,9 @@ func (t outcomeTap) Execute(ops []record.Op, results []record.Result) time.Durat
 
 // tuneServer applies the run's order to a node's server, and taps its sessions.
 func (o *orderRun) tuneServer(_ *incarnation, server *memcache.Options) {
-	open := server.Open
+	open := server.Store.Open
 	server.Order = o.order
-	server.Open = func(client session.Client) session.Session { return outcomeTap{open(client), o} }
+	server.Store = session.Opener(func(c session.Client) session.Session { return outcomeTap{open(c), o} })
 }
 
 func (o *orderRun) write(nc net.Conn) {

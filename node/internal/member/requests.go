@@ -52,7 +52,7 @@ func (m *Member) wireRequests() {
 		client = proxy.Trusted(trusted).Client
 	}
 	m.Clients = memcache.NewServer(tuned(m, memcache.Options{
-		Open: m.activity.Count(m.Admission.Open), AwaitStart: m.Lifecycle.AwaitStart, Admin: memcacheAdmin{m},
+		Store: m.activity.Count(m.Admission.Open), AwaitStart: m.Lifecycle.AwaitStart, Admin: memcacheAdmin{m},
 		Shared: func() bool { return !m.alone() },
 		Now:    m.clocks.Now, NowChecked: m.clocks.Checked, Logger: m.log,
 		Lister: lister{m.Keys, m.activity}, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
@@ -95,7 +95,7 @@ func (m *Member) Restorer() keyspace.Restorer {
 	return keyspace.Restorer{Keys: m.Keys, Open: m.activity.Count(m.Admission.Open)}
 }
 
-// memcacheAdmin implements memcache.Admin, and that package's auditor.
+// memcacheAdmin implements memcache.Admin.
 type memcacheAdmin struct{ m *Member }
 
 func (a memcacheAdmin) Stats(emit func(name, value string)) {
@@ -108,13 +108,7 @@ func (a memcacheAdmin) Stats(emit func(name, value string)) {
 	}
 }
 
-func (a memcacheAdmin) FlushAll(ctx context.Context, delay time.Duration) error {
-	return a.AuditedFlush(ctx, caller.Erasure{Delay: delay})
-}
-
-var _ caller.Auditor = memcacheAdmin{}
-
-func (a memcacheAdmin) AuditedFlush(ctx context.Context, e caller.Erasure) error {
+func (a memcacheAdmin) FlushAll(ctx context.Context, e caller.Erasure) error {
 	a.m.activity.Begin()
 	defer a.m.activity.End()
 	return a.m.Keys.AnnouncedFlush(ctx, e.Delay, func() { a.Audit(e) })

@@ -1,9 +1,6 @@
 package caller
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 // Erasure is a flush_all or a deletion by prefix that is about to begin.
 type Erasure struct {
@@ -14,12 +11,4 @@ type Erasure struct {
 	// Prefix is nil for a flush_all. Keys is the number of keys with it, as the client has counted them.
 	Prefix []byte
 	Keys   uint64
-}
-
-// Auditor is the memcache.Admin of a Kai node, which leaves a trace of each erasure.
-type Auditor interface {
-	// Audit returns the time for a restore that undoes the erasure.
-	Audit(Erasure) (restoreTime string)
-	// AuditedFlush takes the place of Admin.FlushAll.
-	AuditedFlush(context.Context, Erasure) error
 }

@@ -14,6 +14,9 @@ import (
 // Opener opens a session for a client. It does not block.
 type Opener func(Client) Session
 
+// Open calls o, which makes an Opener a memcache.Store.
+func (o Opener) Open(c Client) Session { return o(c) }
+
 // Session executes the operations of one client, one group at a time. It is used by one goroutine at a time.
 type Session interface {
 	// Execute runs ops and fills results, which has the same length and arrives zeroed. It blocks until all operations
