@@ -13,14 +13,13 @@ import (
 // MinTableMemoryBytes is the least Options.TableMemoryBytes that has an effect.
 const MinTableMemoryBytes = badgertable.MinTableMemoryBytes
 
-// BadgerTable is a Table in Badger. It wraps the internal type, so that the methods which only the store needs do not
-// become public.
+// BadgerTable is a Table in Badger.
 type BadgerTable struct {
 	table   *badgertable.Table
 	salvage bool
 }
 
-// OpenBadger opens or creates a table in o.Dir: in table, or where one was built (see Build).
+// OpenBadger opens or creates a table in o.Dir: in table, or where one was built by an earlier release.
 func OpenBadger(o Options) (*BadgerTable, error) {
 	table, err := badgertable.Open(*o.forTable())
 	switch {
@@ -111,5 +110,3 @@ func (t *BadgerTable) garbage(rest func(bytes int64) bool) (garbage, size int64,
 }
 
 func (t *BadgerTable) reclaim(p pass) error { return t.table.Reclaim(p) }
-
-func (t *BadgerTable) badger() *badgertable.Table { return t.table }

@@ -281,7 +281,7 @@ func (s *Store) markerFor(p ring.Partition, key []byte) ([]byte, error) {
 	return marker, nil
 }
 
-// verifyBases is verifiedTable.Verify for the base files.
+// verifyBases is Table.Verify for the base files.
 func (s *Store) verifyBases(pause func(took time.Duration) error) error {
 	for _, p := range s.bases.Partitions() {
 		for i, more := 0, true; more; i++ {

@@ -41,9 +41,6 @@ func TestBaseFilesOnDisk(t *testing.T) {
 	if text, _ := readRow(s.table, stateKey); !strings.Contains(string(text), `"known":3`) || s.blobs.on.Load() {
 		t.Errorf("the state is %s; want format 3 without blob files", text)
 	}
-	if b, err := s.Build(); b != nil || err != nil {
-		t.Errorf("a bulk load would lie above base files: %v", err)
-	}
 	before := s.Stats().Purges
 	if err := errors.Join(drop(s), holds(s, map[string]uint64{})); err != nil {
 		t.Fatal(err)

@@ -345,7 +345,7 @@ func (c *collector) removeRetired() {
 	}
 }
 
-// Verify is verifiedTable.Verify for the records that the table points to. It also corrects live counts that are too high.
+// Verify is Table.Verify for the records that the table points to. It also corrects live counts that are too high.
 func (b *blobs) Verify(pause func(took time.Duration) error) error {
 	for _, f := range b.all() {
 		began := time.Now()

@@ -1,33 +1,21 @@
 package store
 
 import (
-	"time"
-
 	"kai/node/internal/contract/damage"
 	"kai/node/record"
 )
 
-// This file finds out what lies behind the released interfaces Table, Disk and Completion.
+// This file has the store's type assertions. The simulators' tables and disks have no files to look after, and only a
+// replica's writes know what they replace.
 
 // useTable sets the fields through which the store reaches its table.
 func (s *Store) useTable(t Table) {
-	var ok bool
-	if s.table, ok = t.(verifiedTable); !ok {
-		s.table = uncheckedTable{t}
-	}
+	s.table = t
 	s.reclaimer, _ = t.(reclaimer)
-	if b, ok := t.(badgerOwner); ok {
-		s.underlying = b.badger()
-	}
 	if b, ok := t.(*BadgerTable); ok {
 		s.badger = b.table
 	}
 }
-
-// uncheckedTable has no checksums of its own.
-type uncheckedTable struct{ Table }
-
-func (uncheckedTable) Verify(func(time.Duration) error) error { return nil }
 
 // osDisk returns nil unless the log is in the file system.
 func (s *Store) osDisk() *OSDisk {

@@ -131,23 +131,3 @@ func (s *Store) AcceptContents(p ring.Partition) error {
 	}
 	return s.syncTally(p)
 }
-
-// distrustTallies precedes the replacement of the whole table. No stored tally counts at the next start.
-func (s *Store) distrustTallies() error {
-	s.tail.mu.Lock()
-	s.tail.rest, s.tail.untallied = tally{}, true
-	for p, a := range s.tail.accounts {
-		if p != metaPartition {
-			a.staged.revise(0)
-		}
-	}
-	s.tail.mu.Unlock()
-	return s.amend(func(st *state) { st.Tallied = false })
-}
-
-// keepsTallies is the value of state.Tallied.
-func (s *Store) keepsTallies() bool {
-	s.tail.mu.Lock()
-	defer s.tail.mu.Unlock()
-	return !s.tail.untallied
-}

@@ -73,27 +73,6 @@ func TestMoreBlobFilesThanDescriptors(t *testing.T) {
 	wantAll(t, s, keys)
 }
 
-func TestBuildWithFewDescriptors(t *testing.T) {
-	if !withFileLimit(t, 64) {
-		return
-	}
-	s, _ := running(t, blobOptions(t.TempDir()))
-	b, err := s.Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	stream := b.Stream(0)
-	for i := range 800 {
-		key := []byte{'k', byte(i >> 8), byte(i)}
-		if err := stream.Put(0, key, counted(key, 1, 3900)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := errors.Join(stream.Close(), b.Finish(), s.verify(unpaced)); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // While somebody else holds all descriptors, the store refuses what it cannot do. It goes on by itself afterwards.
 func TestShortageOfDescriptorsIsNoFailure(t *testing.T) {
 	if !withFileLimit(t, 64) {

@@ -129,3 +129,12 @@ func small(o Options) Options {
 	o.MemTableBytes = 1 << 20
 	return o
 }
+
+func meta(t *testing.T, s *Store, name, value string) {
+	t.Helper()
+	w := make(waiter, 1)
+	s.PutMeta(name, []byte(value), w)
+	if err := <-w; err != nil {
+		t.Fatal(err)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -127,8 +128,9 @@ func (t offlineTable) Get(dst, key []byte) ([]byte, bool, error) {
 func (offlineTable) Scan(_, _ []byte, _ func(key, value []byte) error) error {
 	return errors.ErrUnsupported
 }
-func (offlineTable) Apply([]Row) error { return errors.ErrUnsupported }
-func (offlineTable) Close() error      { return nil }
+func (offlineTable) Apply([]Row) error                      { return errors.ErrUnsupported }
+func (offlineTable) Verify(func(time.Duration) error) error { return errors.ErrUnsupported }
+func (offlineTable) Close() error                           { return nil }
 
 func (o *Offline) noteUnbounded(err error) {
 	if err != nil {

@@ -90,7 +90,7 @@ type Options struct {
 	// BlobBytes is the length from which an encoded record is large. By default that is 4 KiB, or 512 bytes if the
 	// record is written together with enough others of its partition.
 	BlobBytes int
-	// Bases says when incoming partitions go to base files. Other programs leave it zero.
+	// Bases says when incoming partitions go to base files.
 	Bases basefile.Policy
 
 	// chunkBytes is the unit of the overlay; tests make it small.

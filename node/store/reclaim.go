@@ -25,6 +25,16 @@ const (
 	paceBytes = 1 << 20
 )
 
+// reclaimer is a table that returns the space of purged records only as other rows arrive.
+type reclaimer interface {
+	// garbage estimates how many bytes of the table are deleted or superseded rows.
+	garbage(rest func(bytes int64) bool) (garbage, size int64, err error)
+	// reclaim returns that space now, for which it may rewrite the whole table.
+	reclaim(p pass) error
+}
+
+var _ reclaimer = (*BadgerTable)(nil)
+
 // shrinker decides when the table returns the space of purged records (DESIGN.md, "Returning space").
 type shrinker struct {
 	s     *Store

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"testing"
@@ -26,10 +27,29 @@ func absentPages(t *testing.T, pages []byte) (absent int) {
 	return absent
 }
 
+// fillTable creates a store, and writes records to its table's files without the log.
+func fillTable(t *testing.T, o Options, count int) {
+	s, stop := running(t, o)
+	stop()
+	table, err := OpenBadger(s.opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := make([]Row, count)
+	for i := range rows {
+		key := fmt.Appendf(nil, "key-%d", i)
+		p, _ := place(key)
+		rows[i] = Row{Key: appendTableKey(nil, p, key), Value: counted(key, 1, 100)}
+	}
+	if err := errors.Join(table.Apply(rows), table.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestRunningStoreKeepsIndexes(t *testing.T) {
 	o := Options{Dir: t.TempDir(), CacheBytes: 256 << 10, IndexBytes: 192 << 10, TableMemoryBytes: 1 << 10}
+	fillTable(t, small(o), 40_000)
 	s, stop := running(t, small(o))
-	built(t, s, 40_000, true)
 	const stripe = 64 << 10
 	testwait.Until(t, "the indexes are resident", func() bool { return s.Stats().ResidentIndexBytes > stripe })
 	stop()

@@ -146,22 +146,6 @@ func (sh *shard) keep(e *entry, present bool, generation uint32) {
 	}
 }
 
-// forget drops all that is cached: the table is another one.
-func (sh *shard) forget() {
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	sh.seq++
-	var cached []uint64
-	for _, slot := range sh.index.slots {
-		if slot.next != 0 && (slot.next-1)&inOverlay == 0 {
-			cached = append(cached, slot.hash)
-		}
-	}
-	for _, hash := range cached {
-		sh.index.drop(hash)
-	}
-}
-
 // lookup is what memory knows of a key.
 type lookup struct {
 	found, known bool

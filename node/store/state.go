@@ -161,7 +161,7 @@ func (s *Store) writeState(clean bool) error {
 	s.liveMu.Unlock()
 	st := state{Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID, Amnesia: s.amnesia.Load(), Verified: s.verified.Load()}
 	st.blobs, st.bases, st.Run = s.blobs.on.Load(), s.bases.on.Load(), s.run
-	st.touches, st.Tallied, st.Summed = s.blobs.sharing.Load(), s.keepsTallies(), true
+	st.touches, st.Tallied, st.Summed = s.blobs.sharing.Load(), true, true
 	if !logging {
 		st.Spent, st.Garbage = s.segments.newest(), s.bases.garbageNote()
 	}

@@ -90,10 +90,10 @@ type Level struct {
 
 // Levels are the table's; nil if it has none.
 func (s *Store) Levels() (all []Level) {
-	if s.underlying == nil {
+	if s.badger == nil {
 		return nil
 	}
-	for _, l := range s.underlying.Levels() {
+	for _, l := range s.badger.Levels() {
 		all = append(all, Level(l))
 	}
 	return all

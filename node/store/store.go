@@ -52,7 +52,7 @@ type Store struct {
 	opts   Options
 	log    *slog.Logger
 	disk   Disk
-	table  verifiedTable
+	table  Table
 	blobs  *blobs // reads and writes the table's records
 	bases  *bases
 	owned  []interface{ Close() error } // what Close must close: only what Open opened
@@ -61,9 +61,9 @@ type Store struct {
 	window window
 	chunks chunks
 
-	// badger is nil unless the table is a BadgerTable. The other two are also set for a table that embeds one.
-	badger, underlying *badgertable.Table
-	reclaimer          reclaimer
+	// These are nil for a table in memory.
+	badger    *badgertable.Table
+	reclaimer reclaimer
 
 	// generations invalidates the cache by partition: an entry counts only in the generation in which it was read.
 	generations generations

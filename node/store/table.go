@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"slices"
+	"time"
 
 	"kai/node/internal/storage/badgertable"
 	"kai/node/ring"
@@ -19,6 +20,10 @@ type Table interface {
 	// Scan calls fn with all rows from ≤ key < to, in order, as of the start of the call. The
 	// slices are valid until fn returns.
 	Scan(from, to []byte, fn func(key, value []byte) error) error
+	// Verify reads everything, a part at a time, and calls pause after each with the time that it took. It ends with
+	// pause's error, or with one that wraps record.ErrCorrupt if something is damaged. Any other error means that it
+	// could not look.
+	Verify(pause func(took time.Duration) error) error
 	Close() error
 }
 

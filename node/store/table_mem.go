@@ -148,5 +148,8 @@ func (t *MemTable) Scan(from, to []byte, fn func(key, value []byte) error) error
 	return nil
 }
 
+// Verify implements Table. The rows have no checksums of their own.
+func (t *MemTable) Verify(func(time.Duration) error) error { return nil }
+
 // Close implements Table; the content stays.
 func (t *MemTable) Close() error { return nil }

@@ -29,8 +29,6 @@ type tail struct {
 	indexed  [1024]*account // the first accounts again, because every write looks one up under the lock
 	rest     tally          // of the partitions without an account
 	named    namedTerms
-	// untallied: see distrustTallies.
-	untallied bool
 }
 
 // batch is what one swap hands to the committer. Its first entry is a mark, to be filled in.

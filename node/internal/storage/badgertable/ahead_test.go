@@ -21,7 +21,7 @@ func inOneFile(t *testing.T, rows []Row) (*Table, *tableFile, *blockIndex) {
 	}
 	table = reopened(t, table, o)
 	t.Cleanup(func() { _ = table.Close() })
-	f := table.current.Load().currentFiles().levels[0][0]
+	f := table.db.currentFiles().levels[0][0]
 	index, err := f.blocks()
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestDamageSparesOtherRows(t *testing.T) {
 func TestFilesWithoutAMappedIndexAreVerified(t *testing.T) {
 	rows := numberedRows(0, 100)
 	table, f, index := inOneFile(t, rows)
-	table.current.Load().currentFiles().expires = time.Now().Add(time.Hour)
+	table.db.currentFiles().expires = time.Now().Add(time.Hour)
 	f.transient.Store(true)
 	f.index.Store(nil)
 	if value, _, err := table.Get(nil, rows[50].Key); !bytes.Equal(value, rows[50].Value) || f.index.Load() != nil {

@@ -64,14 +64,14 @@ func link(name, as string) error {
 }
 
 // SetAside keeps a damaged file of the store until RemoveSetAside. The caller may remove it, but must not write to it.
-func (t *Table) SetAside(name string) error { return keepFile(t.current.Load().dir, name, name) }
+func (t *Table) SetAside(name string) error { return keepFile(t.db.dir, name, name) }
 
 // RemoveSetAside deletes the damaged bytes that have been kept for that long. No record may be missing.
 func (t *Table) RemoveSetAside(age time.Duration) error {
 	if err := t.GiveUpRetries(); err != nil {
 		return err
 	}
-	return eachFile(t.current.Load().dir, asideSuffix, func(name string) error {
+	return eachFile(t.db.dir, asideSuffix, func(name string) error {
 		info, err := os.Stat(name)
 		if err != nil || time.Since(info.ModTime()) < age {
 			return err

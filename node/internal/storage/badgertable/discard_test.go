@@ -59,7 +59,7 @@ func TestDiscardDamage(t *testing.T) {
 				}
 				table = reopened(t, table, opts)
 			}
-			if err := errors.Join(table.current.Load().Flatten(1), table.Failure()); err != nil {
+			if err := errors.Join(table.db.Flatten(1), table.Failure()); err != nil {
 				t.Fatal(err)
 			}
 			if files, _ := table.files(); len(files) >= 12 {

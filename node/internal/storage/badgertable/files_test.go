@@ -41,7 +41,7 @@ func TestVerifyBesideCompactions(t *testing.T) {
 		table = reopened(t, table, opts)
 	}
 	compact := func() {
-		if err := table.current.Load().Flatten(1); err != nil {
+		if err := table.db.Flatten(1); err != nil {
 			t.Fatal(err)
 		}
 	}

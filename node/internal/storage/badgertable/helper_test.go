@@ -59,7 +59,7 @@ func started(t testing.TB, o Options, bo badger.Options) (*Table, *database) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = table.Close() })
-	return table, table.current.Load()
+	return table, table.db
 }
 
 // writeFiles creates a table whose lowest level has the given runs of sorted rows. No compaction decides their files.
@@ -84,7 +84,7 @@ func writeFiles(t *testing.T, o Options, runs ...[]Row) error {
 // dropFiles removes all table files, as a compaction does with its inputs.
 func dropFiles(t *testing.T, table *Table) {
 	t.Helper()
-	db, rows := table.current.Load(), uint64(0)
+	db, rows := table.db, uint64(0)
 	for _, f := range db.Tables() {
 		rows += uint64(f.KeyCount)
 	}

@@ -113,7 +113,7 @@ func (k *IndexKeeper) choose() (kept int, keptBytes, all int64) {
 // list updates files if the manifest has changed. It leaves errors to lookups and the daily check. Badger's own list
 // would fault in every index, with read-ahead and under a lock.
 func (k *IndexKeeper) list() {
-	db := k.table.current.Load()
+	db := k.table.db
 	info, err := os.Stat(filepath.Join(db.dir, badger.ManifestFilename))
 	if old := k.manifest; err != nil ||
 		old != nil && os.SameFile(old, info) && old.Size() == info.Size() && old.ModTime().Equal(info.ModTime()) {

@@ -69,7 +69,7 @@ func TestIndexesTakeTheirShareOfTheCache(t *testing.T) {
 			k.Pass(nil)
 			st := k.Pass(nil)
 			var exact, resident int64
-			for _, info := range k.table.current.Load().Tables() {
+			for _, info := range k.table.db.Tables() {
 				exact += int64(info.IndexSz)
 			}
 			for _, f := range k.files[:c.files] {

@@ -175,7 +175,7 @@ func (t *Table) Settle(l Loss) error {
 		return err
 	}
 	s.losses = slices.DeleteFunc(s.losses, func(other Loss) bool { return other.note == l.note })
-	return t.opts.retry(func() error { return durable.SyncDir(t.current.Load().dir) })
+	return t.opts.retry(func() error { return durable.SyncDir(t.db.dir) })
 }
 
 // rewriteOwnRows replaces the rows that this package keeps for itself.

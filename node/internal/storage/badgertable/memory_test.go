@@ -26,7 +26,7 @@ func TestSmallerMemoryBudgetOpensAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = smaller.Close() }()
-	if size := smaller.current.Load().Opts().MemTableSize; size != minMemTable {
+	if size := smaller.db.Opts().MemTableSize; size != minMemTable {
 		t.Errorf("memtables have %d bytes", size)
 	}
 	for _, row := range rows {

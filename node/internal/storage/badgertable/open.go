@@ -96,9 +96,7 @@ func start(o Options, bo badger.Options) (*Table, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	t := &Table{opts: o, pieceLen: pieceLen(bo), since: time.Since}
-	t.current.Store(db)
-	return t, nil
+	return &Table{opts: o, db: db, pieceLen: pieceLen(bo), since: time.Since}, nil
 }
 
 // open opens Badger and diverts its manifest. After a failure it may not return: Badger then waits for its flushes and

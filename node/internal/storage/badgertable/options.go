@@ -53,7 +53,7 @@ type Options struct {
 	// OnlyCopy reports whether no other node has the records. It may be nil.
 	OnlyCopy func() bool
 
-	// These are set by Open, and shared with the table that replaces this one.
+	// These are set by Open.
 	failure  *failure
 	salvager *salvager
 }

@@ -43,7 +43,7 @@ func TestBadgerReclaims(t *testing.T) {
 		}
 		table = reopened(t, table, opts)
 	}
-	if err := table.current.Load().Flatten(1); err != nil {
+	if err := table.db.Flatten(1); err != nil {
 		t.Fatal(err)
 	}
 	before := bytes()
@@ -71,13 +71,13 @@ func TestReclaimEnds(t *testing.T) {
 	for i := range opts.level0Tables() + 2 { // so many that they go to a lower level
 		file(i)
 	}
-	if err := table.current.Load().Flatten(1); err != nil {
+	if err := table.db.Flatten(1); err != nil {
 		t.Fatal(err)
 	}
 	file(14)
 	defer func() { _ = table.Close() }()
 	steps := 0
-	err := table.current.Load().flatten(func(fresh bool) bool {
+	err := table.db.flatten(func(fresh bool) bool {
 		if steps++; !fresh {
 			t.Error("nothing is said of the rows in level 0")
 		}
@@ -86,7 +86,7 @@ func TestReclaimEnds(t *testing.T) {
 	if err != ErrStopped || steps != 1 {
 		t.Errorf("after %d steps: %v", steps, err)
 	}
-	if err := table.current.Load().flatten(func(bool) bool { return false }); err != nil {
+	if err := table.db.flatten(func(bool) bool { return false }); err != nil {
 		t.Errorf("the next time: %v", err)
 	}
 }

@@ -39,13 +39,13 @@ func keepForRetry(blocks medium.Part) error {
 
 // KeepForRetry keeps a part of a file of the store for Retry. The caller may remove the file, but must not write to it.
 func (t *Table) KeepForRetry(p medium.Part) error {
-	return linkForRetry(t.current.Load().dir, p.Name, p)
+	return linkForRetry(t.db.dir, p.Name, p)
 }
 
 // Retry reads the kept parts of the files with that extension again, and passes those that are readable to use. It
 // forgets a part once use has found it intact.
 func (t *Table) Retry(extension string, use func([]byte) (intact bool, err error)) error {
-	return eachFile(t.current.Load().dir, retrySuffix, func(name string) error {
+	return eachFile(t.db.dir, retrySuffix, func(name string) error {
 		var offset, length int64
 		if _, err := fmt.Sscanf(filepath.Ext(strings.TrimSuffix(name, retrySuffix)), extension+"-%d-%d",
 			&offset, &length); err != nil {
@@ -64,12 +64,12 @@ func (t *Table) Retry(extension string, use func([]byte) (intact bool, err error
 
 // AwaitsRetry reports whether any part is kept for Retry.
 func (t *Table) AwaitsRetry() bool {
-	return eachFile(t.current.Load().dir, retrySuffix, func(string) error { return fs.ErrExist }) != nil
+	return eachFile(t.db.dir, retrySuffix, func(string) error { return fs.ErrExist }) != nil
 }
 
 // GiveUpRetries makes the loss of those parts final.
 func (t *Table) GiveUpRetries() error {
-	return eachFile(t.current.Load().dir, retrySuffix, removeIfThere)
+	return eachFile(t.db.dir, retrySuffix, removeIfThere)
 }
 
 func removeIfThere(name string) error {

@@ -156,14 +156,14 @@ func (s *salvager) correctMemTable(name string, log []byte) (changed bool) {
 // because new transactions use their versions again.
 func (t *Table) HasCutLogs() bool {
 	return slices.ContainsFunc([]string{asideSuffix, originalSuffix}, func(suffix string) bool {
-		return eachFile(t.current.Load().dir, ".mem"+suffix, func(string) error { return os.ErrExist }) != nil
+		return eachFile(t.db.dir, ".mem"+suffix, func(string) error { return os.ErrExist }) != nil
 	})
 }
 
 // RetireCutLogs hides from offline reads what salvageMemTable has kept. The caller goes on without those rows, whose
 // versions new transactions will use again. The files stay until RemoveSetAside.
 func (t *Table) RetireCutLogs() error {
-	dir := t.current.Load().dir
+	dir := t.db.dir
 	if err := finishReplacements(dir); err != nil {
 		return err
 	}

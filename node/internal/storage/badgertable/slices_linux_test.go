@@ -44,7 +44,7 @@ func TestBadgerSyncsTableFilesInSlices(t *testing.T) {
 	own := openedBadger(t, filled(Options{Dir: realDir(t), MemTableBytes: minMemTable}))
 	defer func() { _ = own.Close() }()
 	own.since = slowSync
-	db := own.current.Load()
+	db := own.db
 	for i := range 50 {
 		if err := own.Apply([]Row{{Key: fmt.Appendf(nil, "r%d", i), Value: make([]byte, 100<<10)}}); err != nil {
 			t.Fatal(err)

@@ -21,7 +21,7 @@ import (
 // ever goes to Badger's value log (DESIGN.md).
 type Table struct {
 	opts     Options
-	current  atomic.Pointer[database]
+	db       *database
 	pieceLen int
 	// pieces is set once a value was written in pieces. Only then must Apply look for old ones.
 	pieces  bool
@@ -36,7 +36,7 @@ type Table struct {
 	since  func(time.Time) time.Duration
 }
 
-// database is an open Badger. A table has one, and two while a Build replaces it.
+// database is an open Badger.
 type database struct {
 	*badger.DB
 	dir   string
@@ -57,16 +57,10 @@ type database struct {
 	shared atomic.Pointer[view] // nil before the first commit
 }
 
-// use returns the database that is current, and keeps it open until release.
+// use returns the database, and keeps it open until release.
 func (t *Table) use() *database {
-	for {
-		db := t.current.Load()
-		db.users.Add(1)
-		if t.current.Load() == db {
-			return db
-		}
-		db.release()
-	}
+	t.db.users.Add(1)
+	return t.db
 }
 
 func (db *database) release() { db.users.Add(-1) }
@@ -236,7 +230,7 @@ const (
 // Close implements store.Table. It waits briefly for readers, and then flushes. If the disk refuses that, it returns an
 // error and the directory stays locked until the process ends. Nothing is lost, because Badger's logs have the rows.
 func (t *Table) Close() error {
-	db, done := t.current.Load(), make(chan error, 1)
+	db, done := t.db, make(chan error, 1)
 	t.closed.Store(true)
 	for began := time.Now(); db.users.Load() > 0 && time.Since(began) < closeWait; {
 		time.Sleep(time.Millisecond)

@@ -44,7 +44,7 @@ func TestBadgerWritesOverDamage(t *testing.T) {
 	}
 	key := []byte("rk")
 	for _, length := range []string{"short", "\x00\x00\x00\x00\x00\x00\x04\x00"} { // 20 billion pieces
-		if err := table.current.Load().Update(func(txn *badger.Txn) error {
+		if err := table.db.Update(func(txn *badger.Txn) error {
 			return txn.SetEntry(badger.NewEntry(key, []byte(length)).WithMeta(metaPieces))
 		}); err != nil {
 			t.Fatal(err)
@@ -95,7 +95,7 @@ func TestFailedCompactionsInTheLog(t *testing.T) {
 	if err := os.Rename(dir, dir+".away"); err != nil {
 		t.Fatal(err)
 	}
-	logger := table.current.Load().Opts().Logger.(badgerLogger)
+	logger := table.db.Opts().Logger.(badgerLogger)
 	testwait.Until(t, "a compaction fails", func() bool { return strings.Contains(log.String(), "msg=badger_") })
 	for range 100 { // as Badger's retries do
 		logger.Warningf("compaction failed again")

@@ -155,7 +155,7 @@ func TestMutantDropsTheErrorOfATurn(t *testing.T) {
 
 func TestErrorInATurnFailsTheFlush(t *testing.T) {
 	own, opts := newBadger(t)
-	db := own.current.Load()
+	db := own.db
 	db.turns.attempt(1, func() error { return syscall.EIO })
 	if err := errors.Join(own.Apply(numberedRows(0, 10)), own.Close()); err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ func TestUnreadableTableFile(t *testing.T) {
 func TestCompactionMeetsUnreadableFile(t *testing.T) {
 	const name = "KAI_TEST_UNREADABLE"
 	compact := func(table *Table) {
-		if err := table.current.Load().Flatten(1); err != nil {
+		if err := table.db.Flatten(1); err != nil {
 			t.Fatal(err)
 		}
 	}

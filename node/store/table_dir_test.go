@@ -3,11 +3,15 @@ package store
 import (
 	"archive/zip"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"kai/node/internal/test/testwait"
+	"kai/node/record"
+	"kai/node/ring"
 )
 
 // releasedBuild returns a copy of a data directory that the store of a release has written. It put the named value
@@ -79,4 +83,61 @@ func TestRemovesWhatAReleaseLeftUnfinished(t *testing.T) {
 	testwait.Until(t, "the files of an unfinished build are removed", func() bool {
 		return len(blobNames(t, dir)) == 0
 	})
+}
+
+// wantRecords checks that gets and the scans of all partitions find exactly want.
+func wantRecords(t *testing.T, s *Store, want map[string]uint64) {
+	t.Helper()
+	for key, n := range want {
+		if have := got(t, s, key); have != n {
+			t.Fatalf("%s is %d, want %d", key, have, n)
+		}
+	}
+	scanned := map[string]uint64{}
+	for p := range ring.Partition(testPartitions) {
+		err := s.Scan(p, nil, func(key, enc []byte) error {
+			scanned[string(key)] = uint64(record.PeekBallot(enc).Stamp)
+			return record.Check(key, enc)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !maps.Equal(scanned, want) {
+		t.Fatalf("the scans find %v, want %v", scanned, want)
+	}
+}
+
+// TestCopyOfTheTable: a start removes tables that were not finished, or have been replaced, but not what
+// somebody has put aside.
+func TestCopyOfTheTable(t *testing.T) {
+	dir := t.TempDir()
+	s, stop := running(t, small(Options{Dir: dir}))
+	put(t, s, "key", 1, 10)
+	stop()
+	for _, name := range []string{"table.bak", "table-of-monday", "table.2"} {
+		if err := os.CopyFS(filepath.Join(dir, name), os.DirFS(filepath.Join(dir, "table"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, stop = running(t, small(Options{Dir: dir}))
+	stop()
+	left, _ := filepath.Glob(filepath.Join(dir, "table*"))
+	for i := range left {
+		left[i] = filepath.Base(left[i])
+	}
+	if want := []string{"table", "table-of-monday", "table.bak"}; !slices.Equal(left, want) {
+		t.Errorf("there are %q, want %q", left, want)
+	}
+}
+
+func TestOpensABuiltTableInADirectoryOfAnyName(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "node[1]")
+	if err := os.CopyFS(dir, os.DirFS(releasedBuild(t, "0.6.0"))); err != nil {
+		t.Fatal(err)
+	}
+	s, _ := running(t, small(Options{Dir: dir}))
+	if n := got(t, s, numberedKey(5)); n != 6 {
+		t.Errorf("the record is %d, want 6", n)
+	}
 }
