@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 	"kai/node/store"
@@ -96,12 +97,12 @@ func (m *mood) refusal(key []byte, meta bool) error {
 
 // slowTable takes its time to answer. The records of one life of a store are read through it.
 type slowTable struct {
-	*store.MemTable
+	*memstore.Table
 	mood *mood
 }
 
 // Get implements store.Table.
 func (t *slowTable) Get(dst, key []byte) (value []byte, found bool, err error) {
-	t.mood.fetch(key, func() { value, found, err = t.MemTable.Get(dst, key) })
+	t.mood.fetch(key, func() { value, found, err = t.Table.Get(dst, key) })
 	return value, found, err
 }

@@ -11,6 +11,7 @@ import (
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/member"
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 	"kai/node/store"
@@ -26,8 +27,8 @@ type medium interface {
 // realDisk is a simulated disk and table under the real store: its commit log, recovery, overlay and
 // cache run in the simulation.
 type realDisk struct {
-	disk  *store.MemDisk
-	table *store.MemTable
+	disk  *memstore.Disk
+	table *memstore.Table
 	rng   *rand.Rand
 	lat   func() time.Duration
 }
@@ -39,7 +40,7 @@ func newRealDisk(seed uint64, latency func() time.Duration) *realDisk {
 }
 
 func (d *realDisk) wipe() {
-	d.disk, d.table = store.NewMemDisk(store.MemDiskOptions{SyncLatency: d.lat}), store.NewMemTable()
+	d.disk, d.table = memstore.NewDisk(memstore.DiskOptions{SyncLatency: d.lat}), memstore.NewTable()
 }
 
 // crash loses what was not synced, but for a random part that reached the disk all the same.
@@ -64,7 +65,7 @@ func (d *realDisk) open(o store.Options, m *mood) (*realVolume, error) {
 // for the goroutines of the dead to end; nobody hears of them any more.
 type realVolume struct {
 	*store.Store
-	disk    *store.MemDisk
+	disk    *memstore.Disk
 	mood    *mood
 	mu      sync.Mutex
 	waiting map[*heard]uint64 // with the number of each write
@@ -163,7 +164,7 @@ func (v *realVolume) PutMeta(name string, value []byte, done interface{ Committe
 // Close does nothing, because every life ends in a crash.
 func (*realVolume) Close() error { return nil }
 
-func (v *realVolume) fail() { v.disk.SetFaults(store.MemDiskFaults{Write: errFailed, Sync: errFailed}) }
+func (v *realVolume) fail() { v.disk.SetFaults(memstore.DiskFaults{Write: errFailed, Sync: errFailed}) }
 
 func (v *realVolume) abort() {
 	v.Abort()

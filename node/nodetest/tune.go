@@ -14,11 +14,11 @@ import (
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
 	"kai/node/internal/storage/changelog"
+	"kai/node/internal/test/memstore"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"
 	"kai/node/replica"
-	"kai/node/store"
 )
 
 const (
@@ -79,7 +79,7 @@ func (i *incarnation) tune(options any) {
 	case *changelog.Options:
 		o.MemoryBytes = 4 << 10
 		o.Create = func(int64) (changelog.File, error) {
-			return store.NewMemDisk(store.MemDiskOptions{}).Create("changes", 0)
+			return memstore.NewDisk(memstore.DiskOptions{}).Create("changes", 0)
 		}
 	case *quorum.Options:
 		o.StickyKeys, o.WideAfter = 64, cmp.Or(c.WideAfter, -1)

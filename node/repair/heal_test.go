@@ -12,6 +12,7 @@ import (
 
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/contract/replicas"
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/simtest"
 	"kai/node/internal/test/storagetest"
@@ -35,8 +36,8 @@ type ward struct {
 type patient struct {
 	*replica.Replica
 	*Repairer
-	disk  *store.MemDisk
-	table *store.MemTable
+	disk  *memstore.Disk
+	table *memstore.Table
 	store *store.Store
 	stop  func()
 	down  bool
@@ -47,7 +48,7 @@ type patient struct {
 
 // failingTable is the table of a patient.
 type failingTable struct {
-	*store.MemTable
+	*memstore.Table
 	n *patient
 }
 
@@ -56,12 +57,12 @@ func (t failingTable) Get(dst, key []byte) ([]byte, bool, error) {
 		t.n.failures--
 		return dst, false, record.ErrCorrupt
 	}
-	return t.MemTable.Get(dst, key)
+	return t.Table.Get(dst, key)
 }
 
 func (t failingTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
 	t.n.scans.Add(1)
-	return t.MemTable.Scan(from, to, fn)
+	return t.Table.Scan(from, to, fn)
 }
 
 func (n *patient) Healthy() bool { return !n.down }
@@ -76,7 +77,7 @@ func newWardWith(t *testing.T, tune func(*replica.Options)) *ward {
 	w := &ward{t: t, nodes: map[ring.NodeID]*patient{}, tune: tune}
 	w.members = ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}}
 	for _, id := range w.members.Members {
-		w.nodes[id] = &patient{disk: store.NewMemDisk(store.MemDiskOptions{}), table: store.NewMemTable()}
+		w.nodes[id] = &patient{disk: memstore.NewDisk(memstore.DiskOptions{}), table: memstore.NewTable()}
 		w.start(id)
 		t.Cleanup(func() { w.nodes[id].stop() })
 	}

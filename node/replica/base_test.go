@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/simtest"
 	"kai/node/internal/test/storagetest"
@@ -69,9 +70,9 @@ func TestAttachMutants(t *testing.T) {
 }
 
 func simulateNewcomer(seed uint64) error {
-	disk := store.NewMemDisk(store.MemDiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
+	disk := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
 	s, err := store.Open(store.Options{
-		Disk: disk, Table: store.NewMemTable(), CacheBytes: 256 << 10, OverlayBytes: 64 << 10, SegmentBytes: 256 << 10,
+		Disk: disk, Table: memstore.NewTable(), CacheBytes: 256 << 10, OverlayBytes: 64 << 10, SegmentBytes: 256 << 10,
 		ReserveBytes: -1, Bases: basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1, FileBytes: 1 << 10},
 	})
 	if err != nil {

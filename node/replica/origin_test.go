@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/storagetest"
 	"kai/node/message"
@@ -52,7 +53,7 @@ func stateAt(key []byte, kind record.Kind, at time.Time) []byte {
 
 func withDeferring(check func(deferring) error) error {
 	s, err := store.Open(store.Options{
-		Disk: store.NewMemDisk(store.MemDiskOptions{}), Table: store.NewMemTable(), CacheBytes: 256 << 10,
+		Disk: memstore.NewDisk(memstore.DiskOptions{}), Table: memstore.NewTable(), CacheBytes: 256 << 10,
 		OverlayBytes: 64 << 10, SegmentBytes: 256 << 10, ReserveBytes: -1,
 		Bases: basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1},
 	})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/testwait"
 )
 
@@ -21,8 +22,8 @@ func (p pausedTable) Apply(rows []Row) error {
 }
 
 func TestBacklogIsReportedBeforeCommitsStall(t *testing.T) {
-	table := pausedTable{NewMemTable(), make(chan struct{})}
-	s, _ := running(t, small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table, HeadroomBytes: 16 << 10}))
+	table := pausedTable{memstore.NewTable(), make(chan struct{})}
+	s, _ := running(t, small(Options{Disk: emptyDisk(), Table: table, HeadroomBytes: 16 << 10}))
 	n := 0
 	for ; !s.Backlogged(); n++ {
 		put(t, s, fmt.Sprint("key", n), 1, 400)

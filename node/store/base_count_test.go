@@ -2,16 +2,16 @@ package store
 
 import (
 	"errors"
-	"maps"
 	"testing"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/mutant"
 )
 
 // loseDissolvedRows crashes a store after a dissolve. It must open with its table, but not with that table as it was
 // before the dissolve.
 func loseDissolvedRows(t *testing.T) error {
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	disk, table := emptyDisk(), memstore.NewTable()
 	opts := withBases(Options{Disk: disk, Table: table})
 	s, stop := running(t, opts)
 	defer stop()
@@ -19,12 +19,7 @@ func loseDissolvedRows(t *testing.T) error {
 		return err
 	}
 	settle(s)
-	copyTable := func() *MemTable {
-		c := NewMemTable()
-		table.set(func() { c.rows, c.durable = maps.Clone(table.rows), maps.Clone(table.durable) })
-		return c
-	}
-	older := copyTable()
+	older := table.Clone()
 	if err := dissolveOnly(s); err != nil {
 		return err
 	}
@@ -36,7 +31,7 @@ func loseDissolvedRows(t *testing.T) error {
 		}
 		return errors.Join(holds(s, allKeys(1)), s.Close())
 	}
-	if err := open(copyTable()); err != nil {
+	if err := open(table.Clone()); err != nil {
 		return err
 	}
 	if err := open(older); !errors.Is(err, ErrTableDamaged) {

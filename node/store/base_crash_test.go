@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -112,8 +113,8 @@ func allKeys(n uint64) map[string]uint64 {
 // baseSimulation receives, overwrites, purges and drops one partition, and loses power at random times.
 type baseSimulation struct {
 	rng    *rand.Rand
-	disk   *MemDisk
-	table  *MemTable
+	disk   *memstore.Disk
+	table  *memstore.Table
 	outage *time.Timer
 	// model is what was acknowledged. pending is what the operation in progress makes of it. An interrupted drop may
 	// leave any part of model.
@@ -141,8 +142,10 @@ func TestBaseFilesThroughCrashes(t *testing.T) {
 func playBaseCrashes(t *testing.T, seed uint64) (dissolved int64, err error) {
 	sim := &baseSimulation{rng: rand.New(rand.NewPCG(seed, 0)), model: map[string]uint64{}}
 	err = simulate(t, seed, func(*testing.T) error {
-		sim.disk = NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return 20 * time.Millisecond }})
-		sim.table = NewMemTable()
+		sim.disk = memstore.NewDisk(memstore.DiskOptions{
+			SyncLatency: func() time.Duration { return 20 * time.Millisecond },
+		})
+		sim.table = memstore.NewTable()
 		sim.table.SetLatency(30 * time.Millisecond)
 		for life := range 25 {
 			if err := sim.live(); err != nil {
@@ -263,12 +266,12 @@ func drop(s *Store) error {
 
 // hookedTable calls a function before or after calls of its table, once.
 type hookedTable struct {
-	*MemTable
+	*memstore.Table
 	beforeRead, afterScan, afterApply chan func()
 }
 
 func newHookedTable() *hookedTable {
-	return &hookedTable{NewMemTable(), make(chan func(), 1), make(chan func(), 1), make(chan func(), 1)}
+	return &hookedTable{memstore.NewTable(), make(chan func(), 1), make(chan func(), 1), make(chan func(), 1)}
 }
 
 func runHook(hooks chan func()) {
@@ -281,18 +284,18 @@ func runHook(hooks chan func()) {
 
 func (t *hookedTable) Get(dst, key []byte) ([]byte, bool, error) {
 	runHook(t.beforeRead)
-	return t.MemTable.Get(dst, key)
+	return t.Table.Get(dst, key)
 }
 
 func (t *hookedTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
 	runHook(t.beforeRead)
 	defer runHook(t.afterScan)
-	return t.MemTable.Scan(from, to, fn)
+	return t.Table.Scan(from, to, fn)
 }
 
 func (t *hookedTable) Apply(rows []Row) error {
 	defer runHook(t.afterApply)
-	return t.MemTable.Apply(rows)
+	return t.Table.Apply(rows)
 }
 
 // settle waits until the overlay is in the table and the dissolver has finished.
@@ -304,7 +307,7 @@ func settle(s *Store) {
 // oneFile starts a store whose partition lies in one base file.
 func oneFile(t *testing.T) (*Store, *hookedTable, func()) {
 	table := newHookedTable()
-	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+	opts := withBases(Options{Disk: emptyDisk(), Table: table})
 	opts.Bases.FileBytes, opts.CacheBytes = 1<<20, 0
 	s, stop := running(t, opts)
 	if err := attach(s, allKeys(1)); err != nil {
@@ -387,7 +390,7 @@ func dropDuringDissolve(t *testing.T) (err error) {
 func TestDropWhileTheApplierSettles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := newHookedTable()
-		s, _ := running(t, withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table}))
+		s, _ := running(t, withBases(Options{Disk: emptyDisk(), Table: table}))
 		if err := write(s, numberedKey(0), 1); err != nil {
 			t.Fatal(err)
 		}

@@ -3,11 +3,13 @@ package store
 import (
 	"testing"
 	"testing/synctest"
+
+	"kai/node/internal/test/memstore"
 )
 
 func TestGarbageOfBaseFilesOutlastsCleanStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
+		opts := withBases(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
 		opts.Bases.FileBytes = 1 << 20
 		s, stop := running(t, opts)
 		if err := attach(s, allKeys(1)); err != nil {

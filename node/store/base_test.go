@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
 
@@ -51,7 +52,7 @@ func TestBaseFilesOnDisk(t *testing.T) {
 }
 
 func TestBaseFilesNeedPermission(t *testing.T) {
-	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
+	opts := withBases(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
 	allowed := false
 	opts.Bases.Allowed, opts.Bases.MinBytes = func() bool { return allowed }, 100
 	s, _ := running(t, opts)
@@ -101,8 +102,8 @@ func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
 
 func TestBaseFilesLeaveTheReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := NewMemDisk(MemDiskOptions{Capacity: 400 << 10})
-		opts := withBases(Options{Disk: disk, Table: NewMemTable()})
+		disk := memstore.NewDisk(memstore.DiskOptions{Capacity: 400 << 10})
+		opts := withBases(Options{Disk: disk, Table: memstore.NewTable()})
 		opts.ReserveBytes = 256 << 10
 		s, _ := running(t, opts)
 		synctest.Wait()
@@ -178,7 +179,7 @@ func TestNeedlessMarkersAreRemoved(t *testing.T) {
 // A load would start again if one of its attachments met a moment in which the log takes nothing.
 func TestAttachWaitsForABusyLog(t *testing.T) {
 	change := func(o *Options) { *o = withBases(*o) }
-	bubble(t, change, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, change, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		w, key := s.Receive(t.Context(), basePartition, 1), []byte("moved")
 		defer w.Close()
 		if err := w.Add(key, counted(key, 1, 20)); err != nil {
@@ -189,7 +190,7 @@ func TestAttachWaitsForABusyLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer files.Release()
-		disk.SetFaults(MemDiskFaults{Create: syscall.EMFILE})
+		disk.SetFaults(memstore.DiskFaults{Create: syscall.EMFILE})
 		for n, refused := uint64(1), 0; refused < 2; n++ { // a single refusal may precede a spare segment
 			if !errors.Is(tryPut(s, "k", n, 0), ErrBusy) {
 				refused = 0
@@ -201,7 +202,7 @@ func TestAttachWaitsForABusyLog(t *testing.T) {
 		if err := s.Attach(basePartition, files); !errors.Is(err, ErrBusy) {
 			t.Fatalf("on a log that stays busy: %v", err)
 		}
-		time.AfterFunc(time.Second, func() { disk.SetFaults(MemDiskFaults{}) })
+		time.AfterFunc(time.Second, func() { disk.SetFaults(memstore.DiskFaults{}) })
 		if err := s.Attach(basePartition, files); err != nil {
 			t.Fatalf("on a log that is busy for a second: %v", err)
 		}

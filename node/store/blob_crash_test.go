@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -12,20 +11,21 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
 // steppingTable calls afterRow between the rows of each Apply, and beforeGet before each Get.
 type steppingTable struct {
-	*MemTable
+	*memstore.Table
 	afterRow  func()
 	beforeGet func(key []byte)
 }
 
 func (t *steppingTable) Apply(rows []Row) error {
 	for i := range rows {
-		if err := t.MemTable.Apply(rows[i : i+1]); err != nil {
+		if err := t.Table.Apply(rows[i : i+1]); err != nil {
 			return err
 		}
 		if t.afterRow != nil {
@@ -39,7 +39,7 @@ func (t *steppingTable) Get(dst, key []byte) ([]byte, bool, error) {
 	if t.beforeGet != nil {
 		t.beforeGet(key)
 	}
-	return t.MemTable.Get(dst, key)
+	return t.Table.Get(dst, key)
 }
 
 func TestPowerLossAfterEachRow(t *testing.T) { mustPass(t, losePowerAfterEachRow) }
@@ -48,7 +48,7 @@ func TestPowerLossAfterEachRow(t *testing.T) { mustPass(t, losePowerAfterEachRow
 // the collector writes.
 func losePowerAfterEachRow(t *testing.T) error {
 	const keys = 40
-	disk, table := NewMemDisk(MemDiskOptions{}), &steppingTable{MemTable: NewMemTable()}
+	disk, table := emptyDisk(), &steppingTable{Table: memstore.NewTable()}
 	opts := small(Options{Disk: disk, Table: table})
 	opts.OverlayBytes, opts.SegmentBytes = 8<<10, 4<<10
 	withBlobs(&opts)
@@ -66,8 +66,7 @@ func losePowerAfterEachRow(t *testing.T) error {
 		for i := range acked {
 			least[numberedKey(i)] = acked[i].Load()
 		}
-		survivor := NewMemTable()
-		table.set(func() { survivor.rows = maps.Clone(table.rows) })
+		survivor := table.Clone()
 		after := opts
 		after.Disk, after.Table = disk.Clone().Crash(nil), survivor
 		failure = recovers(after, least)
@@ -121,8 +120,8 @@ func TestCollectorKeepsNewerWrites(t *testing.T) { mustPass(t, overwriteDuringCo
 
 // The applier overwrites a record after the collector has found it live.
 func overwriteDuringCollection(t *testing.T) error {
-	table := &steppingTable{MemTable: NewMemTable()}
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+	table := &steppingTable{Table: memstore.NewTable()}
+	opts := small(Options{Disk: emptyDisk(), Table: table})
 	withBlobs(&opts)
 	var armed atomic.Bool
 	var s *Store
@@ -153,7 +152,7 @@ func TestScanOutlivesCollection(t *testing.T) { mustPass(t, scanDuringCollection
 
 // A scan sees the table as of its start, so it follows pointers into files that have been collected since.
 func scanDuringCollection(t *testing.T) error {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
 	withBlobs(&opts)
 	s, stop := running(t, opts)
 	defer stop()
@@ -178,8 +177,8 @@ func scanDuringCollection(t *testing.T) error {
 // The applier and the collector take turns, so one may be waiting for the lock when the other fails. It must not
 // record the size of entries that never reached the file.
 func TestNothingIsCommittedAfterAFailedBlobWrite(t *testing.T) {
-	disk := NewMemDisk(MemDiskOptions{})
-	opts := small(Options{Disk: disk, Table: NewMemTable()})
+	disk := emptyDisk()
+	opts := small(Options{Disk: disk, Table: memstore.NewTable()})
 	withBlobs(&opts)
 	s, err := Open(opts)
 	if err != nil {
@@ -192,11 +191,11 @@ func TestNothingIsCommittedAfterAFailedBlobWrite(t *testing.T) {
 	if err := apply("kept"); err != nil {
 		t.Fatal(err)
 	}
-	disk.SetFaults(MemDiskFaults{Write: syscall.ENOSPC})
+	disk.SetFaults(memstore.DiskFaults{Write: syscall.ENOSPC})
 	if err := apply("refused"); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
-	disk.SetFaults(MemDiskFaults{})
+	disk.SetFaults(memstore.DiskFaults{})
 	if s.blobs.move(nil, nil) == nil || apply("later") == nil {
 		t.Error("a commit followed the failure")
 	}

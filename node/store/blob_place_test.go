@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -22,7 +23,7 @@ type spreadStore struct {
 func withSpreadStore(t *testing.T, overlay int64, partitions int, test func(s spreadStore)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, stop := running(t, Options{
-			Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), Blobs: func() bool { return true },
+			Disk: emptyDisk(), Table: memstore.NewTable(), Blobs: func() bool { return true },
 			OverlayBytes: overlay,
 		})
 		defer stop()

@@ -9,12 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
 
 // countingDisk counts the bytes that are read from blob files.
 type countingDisk struct {
-	*MemDisk
+	*memstore.Disk
 	read *atomic.Int64
 }
 
@@ -24,7 +25,7 @@ type countingFile struct {
 }
 
 func (d countingDisk) Open(name string) (File, error) {
-	f, err := d.MemDisk.Open(name)
+	f, err := d.Disk.Open(name)
 	if err != nil || !strings.HasSuffix(name, blobSuffix) {
 		return f, err
 	}
@@ -37,7 +38,7 @@ func (f countingFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 func countingOptions(read *atomic.Int64) Options {
-	opts := small(Options{Disk: countingDisk{NewMemDisk(MemDiskOptions{}), read}, Table: NewMemTable()})
+	opts := small(Options{Disk: countingDisk{emptyDisk(), read}, Table: memstore.NewTable()})
 	withBlobs(&opts)
 	return opts
 }
@@ -84,7 +85,7 @@ func TestEmptiedBlobFilesAreNotRead(t *testing.T) {
 // freeTwice has the pointer to one of two entries return after it was replaced, as the loss of a block can. Both have
 // one size, so the file's live bytes reach zero.
 func freeTwice(t *testing.T) error {
-	table := NewMemTable()
+	table := memstore.NewTable()
 	s, stop := running(t, touchOptions(table))
 	defer stop()
 	put(t, s, "back", 1, large)
@@ -145,7 +146,7 @@ func (f freeing) Frees() uint32 { return f.bytes }
 // Values that free nothing wait for a whole batch, which keeps a partition's records together. Deletions do not.
 func TestOverlayIsAppliedEarlyOnlyToFreeSpace(t *testing.T) {
 	const keys = 100
-	bubble(t, withBlobs, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+	bubble(t, withBlobs, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 		putLarge(t, s, keys, 1)
 		time.Sleep(3 * collectIdle)
 		flushed(t, s)
@@ -175,7 +176,7 @@ func TestOverlayIsAppliedEarlyOnlyToFreeSpace(t *testing.T) {
 
 // touchAboveABaseFile touches a record that is large for the table, but lies in a base file, and then loses power.
 func touchAboveABaseFile(t *testing.T) error {
-	table := NewMemTable()
+	table := memstore.NewTable()
 	opts := touchOptions(table)
 	opts.Bases.Allowed, opts.Bases.MinBytes = func() bool { return true }, 1
 	s, stop := running(t, opts)
@@ -201,7 +202,7 @@ func touchAboveABaseFile(t *testing.T) error {
 
 // freeBesideAShortEntry replaces an entry that begins in the same slot as a shorter one, which stays.
 func freeBesideAShortEntry(t *testing.T) error {
-	s, stop := running(t, touchOptions(NewMemTable()))
+	s, stop := running(t, touchOptions(memstore.NewTable()))
 	defer stop()
 	put(t, s, "short", 1, 200)
 	flushed(t, s)

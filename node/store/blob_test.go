@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/testwait"
 	"kai/node/record"
 	"kai/node/ring"
@@ -97,19 +98,19 @@ func TestBlobsWaitForTheGate(t *testing.T) {
 }
 
 func TestLaterTableFormatIsRefused(t *testing.T) {
-	table := NewMemTable()
+	table := memstore.NewTable()
 	row := Row{Key: []byte(stateKey), Value: sealMeta(stateKey, []byte(`{"known":5}`))}
 	if err := table.Apply([]Row{row}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := Open(small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table}))
+	_, err := Open(small(Options{Disk: emptyDisk(), Table: table}))
 	if err == nil || !strings.Contains(err.Error(), "format 5") {
 		t.Fatal(err)
 	}
 }
 
 func TestScansReadOnlyTheBlobsTheyNeed(t *testing.T) {
-	bubble(t, withBlobs, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, withBlobs, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		putLarge(t, s, 100, 1)
 		put(t, s, "small", 1, 0)
 		flushed(t, s)
@@ -122,7 +123,7 @@ func TestScansReadOnlyTheBlobsTheyNeed(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			disk.SetFaults(MemDiskFaults{Read: errors.New("unreadable")})
+			disk.SetFaults(memstore.DiskFaults{Read: errors.New("unreadable")})
 			err := s.ScanHeads(p, nil, func(key, head []byte, omitted int) error {
 				records++
 				enc := whole[string(key)]
@@ -139,7 +140,7 @@ func TestScansReadOnlyTheBlobsTheyNeed(t *testing.T) {
 			if _, ok := errors.AsType[*record.Damaged](s.Scan(p, nil, record.Check)); !ok && len(whole) > 1 {
 				t.Errorf("partition %d: the unreadable record is not named", p)
 			}
-			disk.SetFaults(MemDiskFaults{})
+			disk.SetFaults(memstore.DiskFaults{})
 		}
 		if records != 101 {
 			t.Errorf("%d records", records)
@@ -154,7 +155,7 @@ func TestBlobSpaceIsReclaimed(t *testing.T) {
 		"shrunk": func(t *testing.T, s *Store, key string) { put(t, s, key, 2, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, withBlobs, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+			bubble(t, withBlobs, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 				putLarge(t, s, keys, 1)
 				flushed(t, s)
 				before := s.Stats().BlobBytes
@@ -185,7 +186,7 @@ func TestBlobSpaceIsReclaimed(t *testing.T) {
 // Uniform overwrites spread garbage evenly, which is the collector's worst case.
 func TestOverwritesKeepSpaceAndCopiesBounded(t *testing.T) {
 	const keys = 1000
-	bubble(t, withBlobs, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+	bubble(t, withBlobs, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 		rng := rand.New(rand.NewPCG(1, 2))
 		for n := range uint64(8 * keys) {
 			put(t, s, numberedKey(rng.IntN(keys)), n+1, large)
@@ -206,12 +207,10 @@ func TestFullDiskCollectsBlobs(t *testing.T) {
 		withBlobs(o)
 		o.ReserveBytes, o.MemTableBytes = reserve, 4<<10
 	}
-	bubble(t, change, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, change, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		putLarge(t, s, keys, 1)
 		flushed(t, s)
-		disk.mu.Lock()
-		disk.opts.Capacity = disk.used + reserve - 1
-		disk.mu.Unlock()
+		disk.SetFree(reserve - 1)
 		time.Sleep(2 * diskCheckEvery)
 		if err := tryPut(s, "new", 1, large); !errors.Is(err, ErrFull) {
 			t.Fatal(err)
@@ -290,7 +289,7 @@ func TestBlobDamageIsFound(t *testing.T) {
 
 // The collector cannot list the entries after a damaged one, so it must keep the file.
 func TestDamagedBlobFileIsNotCollected(t *testing.T) {
-	bubble(t, withBlobs, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, withBlobs, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		putLarge(t, s, 20, 1)
 		flushed(t, s)
 		if err := disk.Corrupt(blobName(1), func(data []byte) { data[5] ^= 1 }); err != nil {
@@ -306,7 +305,7 @@ func TestDamagedBlobFileIsNotCollected(t *testing.T) {
 
 // A repair may replace the damaged record while the collector is still at work on its file.
 func TestBlobFileThatChangesDuringItsCollectionIsTriedAgain(t *testing.T) {
-	bubble(t, withBlobs, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+	bubble(t, withBlobs, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 		putLarge(t, s, 10, 1)
 		flushed(t, s)
 		file := s.blobs.all()[0]

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+
+	"kai/node/internal/test/memstore"
 )
 
 func cacheEntry(key string, value []byte) *entry {
@@ -111,8 +113,8 @@ func (g *gatedTable) Get(dst, key []byte) ([]byte, bool, error) {
 func TestCacheDoesNotGoBack(t *testing.T) {
 	for _, c := range []struct{ absent, purged bool }{{false, false}, {true, false}, {false, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			table := &gatedTable{Table: NewMemTable()}
-			opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table, CacheBytes: 4 << 20})
+			table := &gatedTable{Table: memstore.NewTable()}
+			opts := small(Options{Disk: emptyDisk(), Table: table, CacheBytes: 4 << 20})
 			s, stop := running(t, opts)
 			if !c.absent {
 				put(t, s, "key", 1, 0)
@@ -156,7 +158,7 @@ func TestCacheDoesNotGoBack(t *testing.T) {
 }
 
 func TestHashCollisions(t *testing.T) {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), CacheBytes: 1 << 20})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable(), CacheBytes: 1 << 20})
 	s, _ := running(t, opts)
 	want := map[string]uint64{} // 0: purged
 	for round := range 80 {
@@ -194,7 +196,7 @@ func twinIs(t *testing.T, s *Store, key []byte, n uint64) {
 }
 
 func TestAbsenceIsCached(t *testing.T) {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), CacheBytes: 1 << 20})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable(), CacheBytes: 1 << 20})
 	s, _ := running(t, opts)
 	p, h := place([]byte("none"))
 	if _, _, known, _ := s.Peek(nil, p, h, []byte("none")); known {

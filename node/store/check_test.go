@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/node/internal/contract/damage"
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/mutant"
 	"kai/node/record"
 	"kai/node/ring"
@@ -19,8 +20,8 @@ const checkedPartition = ring.Partition(7)
 // checked is a store on a simulated disk, with a writer that says what each write replaces, as a replica does.
 type checked struct {
 	t      *testing.T
-	disk   *MemDisk
-	table  *MemTable
+	disk   *memstore.Disk
+	table  *memstore.Table
 	s      *Store
 	stop   func()
 	tune   func(*Options)
@@ -33,7 +34,8 @@ type checked struct {
 func newChecked(t *testing.T, tune func(*Options)) *checked {
 	latency := func() time.Duration { return time.Millisecond }
 	c := &checked{
-		t: t, disk: NewMemDisk(MemDiskOptions{SyncLatency: latency}), table: NewMemTable(), tune: tune,
+		t: t, disk: memstore.NewDisk(memstore.DiskOptions{SyncLatency: latency}), table: memstore.NewTable(),
+		tune:   tune,
 		stamps: map[string]uint64{},
 	}
 	c.table.SetLatency(time.Millisecond)

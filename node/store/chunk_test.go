@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
+
+	"kai/node/internal/test/memstore"
 )
 
 // The memory of a chunk serves the next one when nobody looks at it any more, not earlier.
@@ -57,7 +59,7 @@ func TestArena(t *testing.T) {
 
 // A scan sees what it began with, though its chunks are applied and their memory is wanted.
 func TestScanHoldsChunks(t *testing.T) {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), CacheBytes: 1 << 20})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable(), CacheBytes: 1 << 20})
 	s, _ := running(t, opts)
 	put(t, s, "key", 7, 100)
 	p, _ := place([]byte("key"))
@@ -79,7 +81,7 @@ func TestScanHoldsChunks(t *testing.T) {
 // A store that has run for a year or so still knows which entry of a key is the newest.
 func TestManyChunks(t *testing.T) {
 	for _, before := range []uint64{0, 1 << 31, 1 << 32} {
-		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), CacheBytes: 1 << 20})
+		opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable(), CacheBytes: 1 << 20})
 		s, err := Open(opts)
 		if err != nil {
 			t.Fatal(err)

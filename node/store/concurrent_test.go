@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -185,7 +186,7 @@ func TestScanMatchesGet(t *testing.T) {
 }
 
 func TestMemoryReadsDoNotAllocate(t *testing.T) {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), CacheBytes: 1 << 20})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable(), CacheBytes: 1 << 20})
 	s, stop := running(t, opts)
 	put(t, s, "cached", 1, 100)
 	stop()
@@ -252,8 +253,8 @@ func TestLargeRecords(t *testing.T) {
 
 // However much is written, the log keeps no more than the overlay needs.
 func TestLogIsFreed(t *testing.T) {
-	disk := NewMemDisk(MemDiskOptions{})
-	opts := small(Options{Disk: disk, Table: NewMemTable()})
+	disk := emptyDisk()
+	opts := small(Options{Disk: disk, Table: memstore.NewTable()})
 	s, _ := running(t, opts)
 	for n := range uint64(2000) {
 		put(t, s, fmt.Sprint("key-", n%50), n+1, 500)

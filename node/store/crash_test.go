@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
 
@@ -198,10 +199,10 @@ func crashes(t *testing.T, seed uint64, interval bool) {
 	opts := small(Options{Interval: interval, CacheBytes: 1 << 19, BootID: "0"})
 	opts.MaxRecordBytes = 1 << 10
 	opts.SegmentBytes = 8 << 10
-	disk := NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration {
+	disk := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration {
 		return time.Duration(rand.IntN(2000)) * time.Microsecond
 	}})
-	table := NewMemTable()
+	table := memstore.NewTable()
 	table.SetLatency(3 * time.Millisecond)
 	h := &history{rng: rng, writes: map[string][]change{}}
 	if seed%3 == 0 { // larger than a segment
@@ -252,13 +253,15 @@ func crashes(t *testing.T, seed uint64, interval bool) {
 }
 
 // failedStart opens the store on failing devices, then lets the machine crash.
-func failedStart(t *testing.T, opts Options, disk *MemDisk, table *MemTable, rng *rand.Rand) (*MemDisk, *MemTable) {
+func failedStart(
+	t *testing.T, opts Options, disk *memstore.Disk, table *memstore.Table, rng *rand.Rand,
+) (*memstore.Disk, *memstore.Table) {
 	eio := errors.New("simulated")
 	switch rng.IntN(4) {
 	case 0:
-		disk.SetFaults(MemDiskFaults{Create: eio, Write: eio})
+		disk.SetFaults(memstore.DiskFaults{Create: eio, Write: eio})
 	case 1:
-		disk.SetFaults(MemDiskFaults{Sync: eio})
+		disk.SetFaults(memstore.DiskFaults{Sync: eio})
 	case 2:
 		table.SetError(eio)
 	}

@@ -19,8 +19,9 @@ type Disk interface {
 	Free() (uint64, error)
 }
 
-// File is an open file of a Disk. Writes beyond its end make it longer, if there is room.
-type File interface {
+// File is an open file of a Disk. Writes beyond its end make it longer, if there is room. It is an alias so that
+// implementations need not import this package.
+type File = interface {
 	io.ReaderAt
 	io.WriterAt
 	// WriteSync writes p at off and makes it durable; not what else was written. What

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/memstore"
 )
 
 // TestWriteSync writes durably in all the ways there are, in turn on two files, as the log does and as
@@ -151,7 +153,7 @@ func TestWaitsForSyncsIsLogged(t *testing.T) {
 		}
 		disk.direct.off.Store(tt.refused)
 		var out bytes.Buffer
-		s, err := Open(Options{Dir: t.TempDir(), Disk: disk, Table: NewMemTable(), Interval: tt.interval, Logger: slog.New(slog.NewTextHandler(&out, nil))})
+		s, err := Open(Options{Dir: t.TempDir(), Disk: disk, Table: memstore.NewTable(), Interval: tt.interval, Logger: slog.New(slog.NewTextHandler(&out, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -175,7 +177,7 @@ func TestWaitsForSyncsLater(t *testing.T) {
 		t.Skip("SKIPPED: this file system or kernel has no durable writes past the page cache")
 	}
 	var out bytes.Buffer // read once the store is closed
-	s, stop := running(t, Options{Dir: t.TempDir(), Disk: disk, Table: NewMemTable(), Logger: slog.New(slog.NewTextHandler(&out, nil))})
+	s, stop := running(t, Options{Dir: t.TempDir(), Disk: disk, Table: memstore.NewTable(), Logger: slog.New(slog.NewTextHandler(&out, nil))})
 	put(t, s, "before", 1, 10)
 	disk.direct.off.Store(true)
 	put(t, s, "after", 2, 10)

@@ -15,13 +15,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
 
 // bubble runs a store on a simulated disk in virtual time.
-func bubble(t *testing.T, change func(*Options), test func(t *testing.T, s *Store, disk *MemDisk, table *MemTable)) {
+func bubble(t *testing.T, change func(*Options), test func(t *testing.T, s *Store, disk *memstore.Disk, table *memstore.Table)) {
 	synctest.Test(t, func(t *testing.T) {
-		disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+		disk, table := emptyDisk(), memstore.NewTable()
 		opts := small(Options{Disk: disk, Table: table, CacheBytes: 1 << 20})
 		if change != nil {
 			change(&opts)
@@ -35,15 +36,15 @@ func bubble(t *testing.T, change func(*Options), test func(t *testing.T, s *Stor
 
 func TestFailedDeviceFailsAllLaterWrites(t *testing.T) {
 	eio := syscall.EIO
-	for name, faults := range map[string]MemDiskFaults{"sync": {Sync: eio}, "write": {Write: eio}} {
+	for name, faults := range map[string]memstore.DiskFaults{"sync": {Sync: eio}, "write": {Write: eio}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, nil, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+			bubble(t, nil, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 				put(t, s, "before", 1, 0)
 				disk.SetFaults(faults)
 				if err := tryPut(s, "during", 2, 0); !errors.Is(err, ErrFailed) || !errors.Is(err, eio) {
 					t.Fatalf("during: %v", err)
 				}
-				disk.SetFaults(MemDiskFaults{})
+				disk.SetFaults(memstore.DiskFaults{})
 				time.Sleep(time.Minute) // by now, Run has returned
 				if err := tryPut(s, "after", 3, 0); !errors.Is(err, ErrFailed) {
 					t.Fatalf("after: %v", err)
@@ -63,10 +64,10 @@ func TestHangingDiskIsTold(t *testing.T) {
 		var hang atomic.Int64
 		change := func(o *Options) {
 			o.Interval = interval
-			o.Disk = NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return time.Duration(hang.Load()) }})
+			o.Disk = memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Duration(hang.Load()) }})
 			o.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		}
-		bubble(t, change, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+		bubble(t, change, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 			put(t, s, "before", 1, 0)
 			time.Sleep(time.Minute)
 			if w := s.Stats().Waiting; w != 0 {
@@ -92,7 +93,7 @@ func TestHangingDiskIsTold(t *testing.T) {
 
 // stuckDisk opens no file while it is stuck.
 type stuckDisk struct {
-	*MemDisk
+	*memstore.Disk
 	stuck atomic.Bool
 	freed chan struct{}
 }
@@ -101,7 +102,7 @@ func (d *stuckDisk) Open(name string) (File, error) {
 	if d.stuck.Load() {
 		<-d.freed
 	}
-	return d.MemDisk.Open(name)
+	return d.Disk.Open(name)
 }
 
 // So it is told when the store waits for the disk in other ways, too: to make a segment, or to look for one.
@@ -109,8 +110,8 @@ func TestHangingDiskIsToldBesideIt(t *testing.T) {
 	var log bytes.Buffer
 	synctest.Test(t, func(t *testing.T) {
 		var hang atomic.Int64
-		disk := &stuckDisk{MemDisk: NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return time.Duration(hang.Load()) }}), freed: make(chan struct{})}
-		s, stop := running(t, small(Options{Disk: disk, Table: NewMemTable(), Logger: slog.New(slog.NewTextHandler(&log, nil))}))
+		disk := &stuckDisk{Disk: memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Duration(hang.Load()) }}), freed: make(chan struct{})}
+		s, stop := running(t, small(Options{Disk: disk, Table: memstore.NewTable(), Logger: slog.New(slog.NewTextHandler(&log, nil))}))
 		put(t, s, "before", 1, 0)
 		disk.stuck.Store(true)
 		time.Sleep(3 * time.Second)
@@ -130,8 +131,8 @@ func TestHangingDiskIsToldBesideIt(t *testing.T) {
 // While a disk hangs that the store looks at, it still tells how it is.
 func TestHangingDiskKeepsNoStats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := &stuckDisk{MemDisk: NewMemDisk(MemDiskOptions{}), freed: make(chan struct{})}
-		s, stop := running(t, small(Options{Disk: disk, Table: NewMemTable(), CacheBytes: 1 << 20}))
+		disk := &stuckDisk{Disk: emptyDisk(), freed: make(chan struct{})}
+		s, stop := running(t, small(Options{Disk: disk, Table: memstore.NewTable(), CacheBytes: 1 << 20}))
 		put(t, s, "before", 1, 0)
 		disk.stuck.Store(true)
 		time.Sleep(time.Minute)
@@ -147,7 +148,7 @@ func TestHangingDiskKeepsNoStats(t *testing.T) {
 }
 
 func TestFailedTableFailsAllLaterWrites(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, s *Store, _ *MemDisk, table *MemTable) {
+	bubble(t, nil, func(t *testing.T, s *Store, _ *memstore.Disk, table *memstore.Table) {
 		table.SetError(syscall.EIO)
 		var err error
 		for i := 0; i < 1000 && !errors.Is(err, ErrFailed); i++ {
@@ -161,8 +162,8 @@ func TestFailedTableFailsAllLaterWrites(t *testing.T) {
 }
 
 func TestIntervalSyncFailure(t *testing.T) {
-	bubble(t, func(o *Options) { o.Interval = true }, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
-		disk.SetFaults(MemDiskFaults{Sync: syscall.EIO})
+	bubble(t, func(o *Options) { o.Interval = true }, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
+		disk.SetFaults(memstore.DiskFaults{Sync: syscall.EIO})
 		put(t, s, "key", 1, 0) // acknowledged before the sync
 		if s.Failure() != nil {
 			t.Fatal("failed before the sync")
@@ -177,9 +178,9 @@ func TestIntervalSyncFailure(t *testing.T) {
 func TestFullDiskRefusesRecordsUntilThereIsSpace(t *testing.T) {
 	grow := func(o *Options) {
 		o.ReserveBytes = 64 << 10
-		o.Disk.(*MemDisk).SetCapacity(200 << 10)
+		o.Disk.(*memstore.Disk).SetCapacity(200 << 10)
 	}
-	bubble(t, grow, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, grow, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		put(t, s, "key", 1, 0)
 		disk.SetCapacity(60 << 10)
 		time.Sleep(2 * time.Second)
@@ -205,8 +206,8 @@ func TestFullDiskRefusesRecordsUntilThereIsSpace(t *testing.T) {
 
 func TestNoSpaceForASegment(t *testing.T) {
 	noReuse := func(o *Options) { o.OverlayBytes = 1 << 20 }
-	bubble(t, noReuse, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
-		disk.SetFaults(MemDiskFaults{Create: syscall.ENOSPC})
+	bubble(t, noReuse, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
+		disk.SetFaults(memstore.DiskFaults{Create: syscall.ENOSPC})
 		disk.SetCapacity(1)
 		var err error
 		for i := 0; i < 1000 && err == nil; i++ {
@@ -216,7 +217,7 @@ func TestNoSpaceForASegment(t *testing.T) {
 		if err = tryPut(s, "key", 5000, 3000); !errors.Is(err, ErrFull) {
 			t.Fatalf("no segment: %v", err)
 		}
-		disk.SetFaults(MemDiskFaults{})
+		disk.SetFaults(memstore.DiskFaults{})
 		disk.SetCapacity(0)
 		time.Sleep(5 * time.Second)
 		put(t, s, "key", 5001, 3000)
@@ -228,8 +229,8 @@ func TestNoSegmentIsToldOnce(t *testing.T) {
 	for cause, want := range map[error]error{syscall.EDQUOT: ErrFull, syscall.EMFILE: ErrBusy} {
 		var log bytes.Buffer
 		change := func(o *Options) { o.OverlayBytes, o.Logger = 1<<20, slog.New(slog.NewTextHandler(&log, nil)) }
-		bubble(t, change, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
-			disk.SetFaults(MemDiskFaults{Create: cause})
+		bubble(t, change, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
+			disk.SetFaults(memstore.DiskFaults{Create: cause})
 			var err error
 			for i := range 5000 {
 				err = tryPut(s, "key", uint64(i+1), 3000)
@@ -238,7 +239,7 @@ func TestNoSegmentIsToldOnce(t *testing.T) {
 			if !errors.Is(err, want) {
 				t.Errorf("%v: %v", cause, err)
 			}
-			disk.SetFaults(MemDiskFaults{})
+			disk.SetFaults(memstore.DiskFaults{})
 			time.Sleep(5 * time.Second)
 			put(t, s, "key", 5001, 3000)
 		})
@@ -250,7 +251,7 @@ func TestNoSegmentIsToldOnce(t *testing.T) {
 
 // Every write is answered once, whatever becomes of it.
 func TestQueueIsBounded(t *testing.T) {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
 	s, err := Open(opts)
 	if err != nil {
 		t.Fatal(err)
@@ -282,7 +283,7 @@ func TestQueueIsBounded(t *testing.T) {
 
 // A value that is larger than the queue is taken though another write waits in it; the next one is not.
 func TestQueueTakesLargeValue(t *testing.T) {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
 	opts.QueueBytes, opts.MaxRecordBytes, opts.SegmentBytes = 64<<10, 1<<20, 4<<20
 	s, err := Open(opts)
 	if err != nil {
@@ -301,7 +302,7 @@ func TestQueueTakesLargeValue(t *testing.T) {
 }
 
 func TestTooLarge(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+	bubble(t, nil, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 		if err := tryPut(s, "key", 1, 4<<10); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("record: %v", err)
 		}
@@ -319,8 +320,8 @@ func TestTooLarge(t *testing.T) {
 
 func TestAbortTellsNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return time.Second }})
-		s, err := Open(small(Options{Disk: disk, Table: NewMemTable()}))
+		disk := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Second }})
+		s, err := Open(small(Options{Disk: disk, Table: memstore.NewTable()}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -341,7 +342,7 @@ func TestAbortTellsNobody(t *testing.T) {
 }
 
 func TestDamagedRecordIsCorruptNotAbsent(t *testing.T) {
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	disk, table := emptyDisk(), memstore.NewTable()
 	opts := small(Options{Disk: disk, Table: table, CacheBytes: 1 << 20})
 	s, stop := running(t, opts)
 	put(t, s, "good", 1, 10)
@@ -458,7 +459,7 @@ func TestAmnesia(t *testing.T) {
 		{true, false, true, true}, {true, false, false, false}, {true, true, true, false}, {false, false, true, false},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+			disk, table := emptyDisk(), memstore.NewTable()
 			opts := small(Options{Disk: disk, Table: table, Interval: c.interval, BootID: "a"})
 			s, err := Open(opts)
 			if err != nil {
@@ -497,12 +498,12 @@ func TestAmnesia(t *testing.T) {
 
 func TestRunReturnsAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
-		s, err := Open(small(Options{Disk: disk, Table: NewMemTable()}))
+		disk := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
+		s, err := Open(small(Options{Disk: disk, Table: memstore.NewTable()}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		disk.SetFaults(MemDiskFaults{Sync: syscall.EIO})
+		disk.SetFaults(memstore.DiskFaults{Sync: syscall.EIO})
 		const writes = 100
 		answers := make(waiter, writes)
 		go func() {
@@ -527,9 +528,9 @@ func TestRunReturnsAfterAFailure(t *testing.T) {
 
 // TestOpenOnFullDisk: who cannot begin its log for lack of room says how much it takes.
 func TestOpenOnFullDisk(t *testing.T) {
-	disk := NewMemDisk(MemDiskOptions{})
-	disk.SetFaults(MemDiskFaults{Create: syscall.ENOSPC})
-	_, err := Open(Options{Dir: t.TempDir(), Disk: disk, Table: NewMemTable(), SegmentBytes: 32 << 20, ReserveBytes: 512 << 20})
+	disk := emptyDisk()
+	disk.SetFaults(memstore.DiskFaults{Create: syscall.ENOSPC})
+	_, err := Open(Options{Dir: t.TempDir(), Disk: disk, Table: memstore.NewTable(), SegmentBytes: 32 << 20, ReserveBytes: 512 << 20})
 	for _, part := range []string{"no space left on device", "a log segment needs 32 MiB", "more than 512 MiB free"} {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("%q is not in: %v", part, err)
@@ -542,13 +543,13 @@ func TestOpenOnFullDisk(t *testing.T) {
 
 // TestStartOnFullDisk: Badger ends the process when there is no room for what it writes, so a start looks before, and says what is missing.
 func TestStartOnFullDisk(t *testing.T) {
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	disk, table := emptyDisk(), memstore.NewTable()
 	opts := small(Options{Disk: disk, Table: table})
 	opts.ReserveBytes = 0
 	s, stop := running(t, opts)
 	put(t, s, "key", 1, 0)
 	stop()
-	disk.SetCapacity(disk.used + 500_000) // there are spare segments
+	disk.SetFree(500_000) // there are spare segments
 	if _, err := Open(opts); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "make room") {
 		t.Errorf("on a full disk: %v", err)
 	}
@@ -561,7 +562,7 @@ func TestStartOnFullDisk(t *testing.T) {
 
 // TestCloseOnFullDisk: nor is there room for the table file that Badger writes when it is closed. Nothing is lost without it.
 func TestCloseOnFullDisk(t *testing.T) {
-	disk := NewMemDisk(MemDiskOptions{})
+	disk := emptyDisk()
 	opts := small(Options{Dir: t.TempDir(), Disk: disk})
 	opts.ReserveBytes = 0
 	s, stop := running(t, opts)
@@ -675,11 +676,11 @@ func TestFlushRefused(t *testing.T) {
 // with interval durability, a failed sync loses acknowledged writes without a restart of the machine: the kernel takes
 // the pages it could not write for clean, and reads the old blocks again once it has dropped them.
 func TestIntervalFailedSyncIsAmnesia(t *testing.T) {
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	disk, table := emptyDisk(), memstore.NewTable()
 	opts := small(Options{Disk: disk, Table: table, Interval: true, BootID: "a"})
 	s, stop := running(t, opts)
 	put(t, s, "before", 1, 0)
-	disk.SetFaults(MemDiskFaults{Sync: syscall.EIO})
+	disk.SetFaults(memstore.DiskFaults{Sync: syscall.EIO})
 	put(t, s, "key", 1, 0) // acknowledged
 	<-s.Failed()
 	stop()
@@ -689,7 +690,7 @@ func TestIntervalFailedSyncIsAmnesia(t *testing.T) {
 
 // the same, when the process died before it learnt of the error, and the next start is told of it: once.
 func TestIntervalFailedSyncAtStartIsAmnesia(t *testing.T) {
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	disk, table := emptyDisk(), memstore.NewTable()
 	opts := small(Options{Disk: disk, Table: table, Interval: true, BootID: "a"})
 	s, err := Open(opts)
 	if err != nil {
@@ -701,7 +702,7 @@ func TestIntervalFailedSyncAtStartIsAmnesia(t *testing.T) {
 	s.Abort()
 	<-ran
 	_ = s.Close()
-	disk.SetFaults(MemDiskFaults{Sync: syscall.EIO})
+	disk.SetFaults(memstore.DiskFaults{Sync: syscall.EIO})
 	if _, err := Open(opts); !errors.Is(err, syscall.EIO) {
 		t.Fatal(err)
 	}
@@ -719,11 +720,11 @@ func TestIntervalFailedSyncAtStartIsAmnesia(t *testing.T) {
 // the same, when it is a write that the disk refuses first: what was acknowledged before it is not synced, either.
 func TestIntervalFailedWriteIsAmnesia(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+		disk, table := emptyDisk(), memstore.NewTable()
 		opts := small(Options{Disk: disk, Table: table, Interval: true, BootID: "a"})
 		s, stop := running(t, opts)
 		put(t, s, "key", 1, 0) // acknowledged
-		disk.SetFaults(MemDiskFaults{Write: syscall.EIO, Sync: syscall.EIO})
+		disk.SetFaults(memstore.DiskFaults{Write: syscall.EIO, Sync: syscall.EIO})
 		if err := tryPut(s, "other", 1, 0); !errors.Is(err, ErrFailed) {
 			t.Fatal(err)
 		}
@@ -749,10 +750,10 @@ func hasKeyOrNoVote(t *testing.T, opts Options) {
 // A file system that fails as a whole does not take the note either. Then the log says it: mounted again, all would look well.
 func TestIntervalLossThatCannotBeNoted(t *testing.T) {
 	var log bytes.Buffer
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	disk, table := emptyDisk(), memstore.NewTable()
 	s, stop := running(t, small(Options{Disk: disk, Table: table, Interval: true, BootID: "a", Logger: slog.New(slog.NewTextHandler(&log, nil))}))
 	table.SetError(syscall.EIO)
-	disk.SetFaults(MemDiskFaults{Sync: syscall.EIO})
+	disk.SetFaults(memstore.DiskFaults{Sync: syscall.EIO})
 	put(t, s, "key", 1, 0) // acknowledged
 	<-s.Failed()
 	stop()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -129,6 +130,9 @@ func small(o Options) Options {
 	o.MemTableBytes = 1 << 20
 	return o
 }
+
+// emptyDisk returns a disk in memory without a limit or latency.
+func emptyDisk() *memstore.Disk { return memstore.NewDisk(memstore.DiskOptions{}) }
 
 func meta(t *testing.T, s *Store, name, value string) {
 	t.Helper()

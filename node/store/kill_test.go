@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kai/node/internal/test/memstore"
 )
 
 // killed runs a store on a real disk and Badger and returns a copy of its directory as a killed
@@ -146,8 +148,10 @@ func TestStartsAreKilled(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, 3))
-				disk := NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
-				table := NewMemTable()
+				disk := memstore.NewDisk(memstore.DiskOptions{
+					SyncLatency: func() time.Duration { return time.Millisecond },
+				})
+				table := memstore.NewTable()
 				table.SetLatency(2 * time.Millisecond)
 				opts := small(Options{Disk: disk, Table: table})
 				s, err := Open(opts)

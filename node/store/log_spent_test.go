@@ -9,13 +9,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+
+	"kai/node/internal/test/memstore"
 )
 
 // countingLog counts the bytes that are read from the log.
 type countingLog countingDisk
 
 func (d countingLog) Open(name string) (File, error) {
-	file, err := d.MemDisk.Open(name)
+	file, err := d.Disk.Open(name)
 	if err != nil || !strings.HasSuffix(name, segmentSuffix) {
 		return file, err
 	}
@@ -25,7 +27,7 @@ func (d countingLog) Open(name string) (File, error) {
 func TestStartReadsTheLogOnlyAfterACrash(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		var read atomic.Int64
-		opts := small(Options{Disk: countingLog{NewMemDisk(MemDiskOptions{}), &read}, Table: NewMemTable()})
+		opts := small(Options{Disk: countingLog{emptyDisk(), &read}, Table: memstore.NewTable()})
 		s, stop := running(t, opts)
 		for i := range 100 {
 			put(t, s, fmt.Sprint(i), 1, 500)
@@ -48,13 +50,13 @@ func TestStartReadsTheLogOnlyAfterACrash(t *testing.T) {
 
 // stopOnAFullDisk stops a store that has no room to bring its log into the table.
 func stopOnAFullDisk(t *testing.T) error {
-	disk := NewMemDisk(MemDiskOptions{})
-	opts := small(Options{Disk: disk, Table: NewMemTable()})
+	disk := emptyDisk()
+	opts := small(Options{Disk: disk, Table: memstore.NewTable()})
 	opts.ReserveBytes = 0
 	s, stop := running(t, opts)
 	put(t, s, "key", 1, 0)
 	synctest.Wait() // the store creates a spare segment in the background
-	disk.SetCapacity(disk.used + 2<<20)
+	disk.SetFree(2 << 20)
 	stop()
 	disk.SetCapacity(0)
 	if s, stop = running(t, opts); !s.CleanStop() {

@@ -10,13 +10,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kai/node/internal/test/memstore"
 )
 
 // logImage runs a store whose table gets nothing, and returns its disk as a crash leaves it, and
 // what was acknowledged, in order.
-func logImage(t *testing.T, writes int, pad func(i int) int) (*MemDisk, []string) {
+func logImage(t *testing.T, writes int, pad func(i int) int) (*memstore.Disk, []string) {
 	t.Helper()
-	opts := logOptions(NewMemDisk(MemDiskOptions{}), NewMemTable())
+	opts := logOptions(emptyDisk(), memstore.NewTable())
 	s, err := Open(opts)
 	if err != nil {
 		t.Fatal(err)
@@ -33,10 +35,10 @@ func logImage(t *testing.T, writes int, pad func(i int) int) (*MemDisk, []string
 	}
 	s.Abort()
 	<-ran
-	return opts.Disk.(*MemDisk).Crash(nil), keys
+	return opts.Disk.(*memstore.Disk).Crash(nil), keys
 }
 
-func logOptions(disk *MemDisk, table *MemTable) Options {
+func logOptions(disk *memstore.Disk, table *memstore.Table) Options {
 	opts := small(Options{Disk: disk, Table: table})
 	opts.OverlayBytes = 128 << 10 // keeps all
 	opts.MaxRecordBytes = 1 << 10
@@ -45,8 +47,8 @@ func logOptions(disk *MemDisk, table *MemTable) Options {
 }
 
 // freshState is the table as the run of logImage found it: told that a log begins at segment 1.
-func freshState(t *testing.T) *MemTable {
-	table := NewMemTable()
+func freshState(t *testing.T) *memstore.Table {
+	table := memstore.NewTable()
 	if err := table.Apply([]Row{appliedRow(position{segment: 1}), state{Known: true, Logging: true}.row()}); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +57,7 @@ func freshState(t *testing.T) *MemTable {
 
 // recovered opens a crashed disk and returns how many of keys are there. They must be the first
 // ones, and right.
-func recovered(t *testing.T, disk *MemDisk, keys []string) (int, error) {
+func recovered(t *testing.T, disk *memstore.Disk, keys []string) (int, error) {
 	t.Helper()
 	s, err := Open(logOptions(disk, freshState(t)))
 	if err != nil {
@@ -81,7 +83,7 @@ func recovered(t *testing.T, disk *MemDisk, keys []string) (int, error) {
 	return have, nil
 }
 
-func logSegments(t *testing.T, disk *MemDisk) []string {
+func logSegments(t *testing.T, disk *memstore.Disk) []string {
 	names, err := disk.List()
 	if err != nil {
 		t.Fatal(err)
@@ -153,7 +155,7 @@ func TestLogMissingSegment(t *testing.T) {
 			t.Errorf("segment %d of %d missing: %v", i, len(names), err)
 		}
 	}
-	none := NewMemDisk(MemDiskOptions{})
+	none := emptyDisk()
 	if _, err := recovered(t, none, keys); !errors.Is(err, ErrLogCorrupt) {
 		t.Errorf("no segments: %v", err)
 	}
@@ -173,7 +175,7 @@ func TestRecycledSegmentsDoNotResurrect(t *testing.T) {
 		t.Fatalf("%d segments open", st.Segments)
 	}
 	// The table forgets all but where the log goes on: whatever now appears comes from the old file.
-	table := NewMemTable()
+	table := memstore.NewTable()
 	seq, _ := parseSegmentName(logSegments(t, disk)[0])
 	if err := table.Apply([]Row{appliedRow(position{segment: seq}), state{Known: true, Logging: true}.row()}); err != nil {
 		t.Fatal(err)
@@ -240,12 +242,12 @@ func FuzzParseEntry(f *testing.F) {
 
 // Whose log cannot be read is told what to do.
 func TestUnreadableLog(t *testing.T) {
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	disk, table := emptyDisk(), memstore.NewTable()
 	opts := small(Options{Disk: disk, Table: table})
 	s, stop := running(t, opts)
 	s.Abort() // after a clean stop the log is not needed
 	stop()
-	disk.SetFaults(MemDiskFaults{Read: syscall.EIO})
+	disk.SetFaults(memstore.DiskFaults{Read: syscall.EIO})
 	if _, err := Open(opts); !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), whatToDo) {
 		t.Error(err)
 	}

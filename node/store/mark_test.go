@@ -6,13 +6,15 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kai/node/internal/test/memstore"
 )
 
 // Only a later batch proves that a damaged one was complete, so an idle store writes one.
 func TestDamageToTheLastWriteIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := NewMemDisk(MemDiskOptions{})
-		s, _ := running(t, small(Options{Disk: disk, Table: NewMemTable(), MarkAfter: 100 * time.Millisecond}))
+		disk := emptyDisk()
+		s, _ := running(t, small(Options{Disk: disk, Table: memstore.NewTable(), MarkAfter: 100 * time.Millisecond}))
 		for round, key := range []string{"first-key", "second-key"} {
 			put(t, s, key, 1, 0)
 			synctest.Sleep(200 * time.Millisecond)

@@ -4,11 +4,12 @@ import (
 	"errors"
 	"testing"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/ring"
 )
 
 func TestPreloadLeavesALargeValueOnTheDisk(t *testing.T) {
-	bubble(t, withBlobs, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, withBlobs, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		put(t, s, "large", 1, 500)
 		flushed(t, s)
 		key := []byte("large")
@@ -17,11 +18,11 @@ func TestPreloadLeavesALargeValueOnTheDisk(t *testing.T) {
 		if skipped := s.Preload(p, hash, key, 600); skipped != 0 {
 			t.Errorf("skipped %d bytes within the limit", skipped)
 		}
-		disk.SetFaults(MemDiskFaults{Read: errors.New("unreadable")})
+		disk.SetFaults(memstore.DiskFaults{Read: errors.New("unreadable")})
 		if skipped := s.Preload(p, hash, key, 100); skipped < 500 || skipped > 600 {
 			t.Errorf("skipped %d bytes of a value of 500", skipped)
 		}
-		disk.SetFaults(MemDiskFaults{})
+		disk.SetFaults(memstore.DiskFaults{})
 		if n := got(t, s, "large"); n != 1 {
 			t.Errorf("the record is %d afterwards", n)
 		}

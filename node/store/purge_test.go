@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
 
@@ -17,9 +18,9 @@ func TestFullDiskTakesPurges(t *testing.T) {
 	const reserve = 64 << 10
 	grow := func(o *Options) {
 		o.ReserveBytes = reserve
-		o.Disk.(*MemDisk).SetCapacity(200 << 10)
+		o.Disk.(*memstore.Disk).SetCapacity(200 << 10)
 	}
-	bubble(t, grow, func(t *testing.T, s *Store, disk *MemDisk, table *MemTable) {
+	bubble(t, grow, func(t *testing.T, s *Store, disk *memstore.Disk, table *memstore.Table) {
 		for i := range 5 {
 			put(t, s, fmt.Sprint("key-", i), 1, 0)
 		}
@@ -71,10 +72,8 @@ func TestFullDiskTakesPurges(t *testing.T) {
 }
 
 // leave gives disk so much free space, and waits until its store has seen that.
-func leave(disk *MemDisk, free int64) {
-	disk.mu.Lock()
-	used := disk.used
-	disk.mu.Unlock()
+func leave(disk *memstore.Disk, free int64) {
+	used := disk.Used()
 	disk.SetCapacity(used + free)
 	time.Sleep(2 * time.Second)
 }
@@ -90,9 +89,9 @@ func TestFullDiskTakesRepairs(t *testing.T) {
 	grow := func(o *Options) {
 		time.Sleep(30 * 365 * 24 * time.Hour) // a bubble begins in 2000, versions in 2025
 		o.ReserveBytes = reserve
-		o.Disk.(*MemDisk).SetCapacity(200 << 10)
+		o.Disk.(*memstore.Disk).SetCapacity(200 << 10)
 	}
-	bubble(t, grow, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, grow, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		put(t, s, "key", 1, 0)
 		repair := func() (taken int) {
 			for ; taken < 1000; taken++ {
@@ -171,8 +170,8 @@ func TestPurgeLeavesNothingInMemory(t *testing.T) {
 // a store whose overlay is full on a full disk can be stopped.
 func TestStopOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := NewMemDisk(MemDiskOptions{Capacity: 10 << 20})
-		opts := small(Options{Disk: disk, Table: NewMemTable()})
+		disk := memstore.NewDisk(memstore.DiskOptions{Capacity: 10 << 20})
+		opts := small(Options{Disk: disk, Table: memstore.NewTable()})
 		opts.ReserveBytes = 1 << 20
 		opts.MemTableBytes = 64 << 10
 		s, err := Open(opts)
@@ -206,8 +205,8 @@ func TestStopOnAFullDisk(t *testing.T) {
 // a purge that waits for space on a full disk does not use up the overlay.
 func TestPurgeOnAFullDiskLeavesRoomForMetas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := NewMemDisk(MemDiskOptions{Capacity: 10 << 20})
-		opts := small(Options{Disk: disk, Table: NewMemTable()})
+		disk := memstore.NewDisk(memstore.DiskOptions{Capacity: 10 << 20})
+		opts := small(Options{Disk: disk, Table: memstore.NewTable()})
 		opts.ReserveBytes = 1 << 20
 		opts.MemTableBytes = 64 << 10
 		s, stop := running(t, opts)

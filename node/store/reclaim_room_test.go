@@ -5,11 +5,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/memstore"
 )
 
 // oneStep is a table whose pass is one step.
 type oneStep struct {
-	*MemTable
+	*memstore.Table
 	read, deadPercent int64
 	taken             atomic.Bool
 }
@@ -43,14 +45,12 @@ func TestFullDiskTakesOnlyStepsThatFit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			table := &oneStep{read: c.read * memTable, deadPercent: c.deadPercent}
 			change := func(o *Options) {
-				table.MemTable = o.Table.(*MemTable)
+				table.Table = o.Table.(*memstore.Table)
 				o.Table, o.MemTableBytes, o.ReserveBytes = table, memTable, reserve*memTable
 			}
-			bubble(t, change, func(t *testing.T, _ *Store, disk *MemDisk, _ *MemTable) {
+			bubble(t, change, func(t *testing.T, _ *Store, disk *memstore.Disk, _ *memstore.Table) {
 				time.Sleep(time.Second)
-				disk.mu.Lock()
-				disk.opts.Capacity = disk.used + c.free*memTable
-				disk.mu.Unlock()
+				disk.SetFree(c.free * memTable)
 				time.Sleep(time.Minute)
 				if taken := table.taken.Load(); taken != c.want {
 					t.Errorf("step taken: %v", taken)
@@ -65,13 +65,11 @@ func TestDropOnADiskThatSomethingElseFilled(t *testing.T) {
 	const memTable, reserve = 64 << 10, 64
 	for free, want := range map[int64]error{40: nil, 30: ErrFull} {
 		change := func(o *Options) { o.MemTableBytes, o.ReserveBytes = memTable, reserve*memTable }
-		bubble(t, change, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+		bubble(t, change, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 			put(t, s, "key", 1, 0)
 			s.flush()
 			time.Sleep(2 * time.Second)
-			disk.mu.Lock()
-			disk.opts.Capacity = disk.used + free*memTable
-			disk.mu.Unlock()
+			disk.SetFree(free * memTable)
 			time.Sleep(2 * time.Second)
 			p, _ := place([]byte("key"))
 			_, _, err := s.Drop(p, nil)

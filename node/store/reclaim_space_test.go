@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/memstore"
 	"kai/node/ring"
 )
 
@@ -16,7 +17,7 @@ import (
 type spaceTest struct {
 	*testing.T
 	opts  Options
-	disk  *MemDisk
+	disk  *memstore.Disk
 	table *BadgerTable
 	s     *Store
 	stop  func()
@@ -25,7 +26,7 @@ type spaceTest struct {
 }
 
 func newSpaceTest(t *testing.T, keys, pad int) *spaceTest {
-	c := &spaceTest{T: t, disk: NewMemDisk(MemDiskOptions{}), keys: keys, pad: pad}
+	c := &spaceTest{T: t, disk: emptyDisk(), keys: keys, pad: pad}
 	c.opts = Options{
 		Dir: t.TempDir(), Disk: c.disk, ReserveBytes: -1, VerifyEvery: -1, TableMemoryBytes: MinTableMemoryBytes,
 		MemTableBytes: 256 << 10, OverlayBytes: 1 << 20, SegmentBytes: 128 << 10, MaxRecordBytes: 32 << 10,
@@ -234,10 +235,10 @@ func TestShrinkIsPaced(t *testing.T) {
 func TestShrinkerSchedule(t *testing.T) {
 	table := &reclaiming{}
 	change := func(o *Options) {
-		table.MemTable = o.Table.(*MemTable)
+		table.Table = o.Table.(*memstore.Table)
 		o.Table, o.MemTableBytes = table, 4<<10
 	}
-	bubble(t, change, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+	bubble(t, change, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 		expect := func(when string, samples, passes int32) {
 			t.Helper()
 			if n, m := table.samples.Swap(0), table.times.Swap(0); n != samples || m != passes {

@@ -4,11 +4,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/memstore"
 )
 
 // reclaiming counts how often it was asked for room.
 type reclaiming struct {
-	*MemTable
+	*memstore.Table
 	times, samples atomic.Int32
 	dead           atomic.Int64 // what samples find
 	long           bool         // it takes until it is told that it is enough
@@ -33,10 +35,10 @@ func (r *reclaiming) reclaim(p pass) error {
 func TestFullDiskReclaims(t *testing.T) {
 	table := &reclaiming{}
 	change := func(o *Options) {
-		table.MemTable = o.Table.(*MemTable)
+		table.Table = o.Table.(*memstore.Table)
 		o.Table, o.ReserveBytes = table, 64<<10
 	}
-	bubble(t, change, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, change, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		asked := func(want int32) {
 			t.Helper()
 			time.Sleep(time.Minute)
@@ -46,9 +48,7 @@ func TestFullDiskReclaims(t *testing.T) {
 		}
 		put(t, s, "a", 1, 0)
 		asked(0)
-		disk.mu.Lock()
-		disk.opts.Capacity = disk.used + 64<<10 - 1
-		disk.mu.Unlock()
+		disk.SetFree(64<<10 - 1)
 		asked(1) // an earlier life may have purged some
 		purge(t, s, "a")
 		asked(1)
@@ -60,14 +60,12 @@ func TestFullDiskReclaims(t *testing.T) {
 func TestReclaimGivesWay(t *testing.T) {
 	table := &reclaiming{long: true}
 	change := func(o *Options) {
-		table.MemTable = o.Table.(*MemTable)
+		table.Table = o.Table.(*memstore.Table)
 		o.Table, o.ReserveBytes = table, 64<<10
 	}
-	bubble(t, change, func(t *testing.T, s *Store, disk *MemDisk, _ *MemTable) {
+	bubble(t, change, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		room := func(bytes int64) {
-			disk.mu.Lock()
-			disk.opts.Capacity = disk.used + bytes
-			disk.mu.Unlock()
+			disk.SetFree(bytes)
 			time.Sleep(30 * time.Second)
 		}
 		room(64<<10 - 1)

@@ -1,9 +1,13 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"kai/node/internal/test/memstore"
+)
 
 func TestRunsNameThePreviousRun(t *testing.T) {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
+	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
 	s, stop := running(t, opts)
 	none, first := s.Runs()
 	stop()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -11,7 +12,7 @@ import (
 // Scans of a chunk that grows see each entry once, whether its directory has it yet or not.
 func TestScanWhileAChunkGrows(t *testing.T) {
 	grow := func(o *Options) { o.OverlayBytes, o.chunkBytes = 8<<20, 256<<10 }
-	bubble(t, grow, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+	bubble(t, grow, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 		newest := map[string]uint64{}
 		for n := uint64(1); n <= 60; n++ {
 			for i := range 40 {
@@ -55,9 +56,9 @@ func TestScanWhileAChunkGrows(t *testing.T) {
 // What a scan tells is what was there when it told its first record, however much is written, and applied to the table, meanwhile: a replica adds what is written later to the sums
 // that it finds.
 func TestScanIsOfOneMoment(t *testing.T) {
-	for name, table := range map[string]Table{"mem": NewMemTable(), "badger": nil} {
+	for name, table := range map[string]Table{"mem": memstore.NewTable(), "badger": nil} {
 		t.Run(name, func(t *testing.T) {
-			s, _ := running(t, small(Options{Dir: t.TempDir(), Table: table, Disk: NewMemDisk(MemDiskOptions{})}))
+			s, _ := running(t, small(Options{Dir: t.TempDir(), Table: table, Disk: emptyDisk()}))
 			var keys []string
 			for i := 0; len(keys) < 40; i++ {
 				if key := fmt.Sprint("key-", i); p0(key) {

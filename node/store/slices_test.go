@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"kai/node/internal/storage/sliced"
+	"kai/node/internal/test/memstore"
 )
 
 // meteredDisk records the most bytes that one sync has covered, by the extension of the file.
@@ -25,7 +26,7 @@ type meteredFile struct {
 }
 
 func newMeteredDisk() *meteredDisk {
-	return &meteredDisk{Disk: NewMemDisk(MemDiskOptions{}), most: map[string]int{}}
+	return &meteredDisk{Disk: emptyDisk(), most: map[string]int{}}
 }
 
 func (d *meteredDisk) Create(name string, size int64) (File, error) {
@@ -54,7 +55,7 @@ func TestBlobsAreSyncedInSlices(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			disk := newMeteredDisk()
 			s, stop := running(t, Options{
-				Disk: disk, Table: NewMemTable(), Blobs: func() bool { return true }, ReserveBytes: -1,
+				Disk: disk, Table: memstore.NewTable(), Blobs: func() bool { return true }, ReserveBytes: -1,
 				MaxRecordBytes: 4 * sliced.MaxBytes, SegmentBytes: 4 * sliced.MaxBytes,
 			})
 			for i := range 3 * sliced.MaxBytes / size {

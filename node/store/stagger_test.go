@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kai/node/internal/test/memstore"
 )
 
 // batchStarts returns after how many of the same writes a store begins each batch for the table.
 func batchStarts(t *testing.T) (starts []int) {
-	bubble(t, nil, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+	bubble(t, nil, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 		for i := 0; len(starts) < 40; i++ {
 			before := s.appliedID.Load()
 			put(t, s, fmt.Sprintf("%04d", i), 1, 400)
@@ -43,7 +45,7 @@ func TestReplicasDoNotApplyTogether(t *testing.T) {
 func delays(t *testing.T, change func(*Options), least, most time.Duration, measure func(*testing.T, *Store)) int {
 	seen := map[time.Duration]bool{}
 	for range 30 {
-		bubble(t, change, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+		bubble(t, change, func(t *testing.T, s *Store, _ *memstore.Disk, _ *memstore.Table) {
 			began := time.Now()
 			measure(t, s)
 			took := time.Since(began)

@@ -3,12 +3,14 @@ package store
 import (
 	"fmt"
 	"testing"
+
+	"kai/node/internal/test/memstore"
 )
 
 // backends are the ways to open a store; each reopens the same data.
 func backends(t *testing.T, test func(t *testing.T, opts Options)) {
 	t.Run("mem", func(t *testing.T) {
-		test(t, small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), CacheBytes: 1 << 20}))
+		test(t, small(Options{Disk: emptyDisk(), Table: memstore.NewTable(), CacheBytes: 1 << 20}))
 	})
 	t.Run("badger", func(t *testing.T) {
 		test(t, small(Options{Dir: t.TempDir(), CacheBytes: 1 << 20}))

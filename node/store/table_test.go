@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
 
 // tables are all implementations of Table; reopen closes and opens again.
 func tables(t *testing.T, test func(t *testing.T, table Table, reopen func() Table)) {
 	t.Run("mem", func(t *testing.T) {
-		table := NewMemTable()
+		table := memstore.NewTable()
 		test(t, table, func() Table {
 			table = table.Crash(nil)
 			return table

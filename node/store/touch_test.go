@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/internal/test/mutant"
 	"kai/node/record"
 )
@@ -62,16 +62,15 @@ func hasRecord(s *Store, key string, want []byte) error {
 }
 
 func touchOptions(table Table) Options {
-	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+	opts := small(Options{Disk: emptyDisk(), Table: table})
 	withBlobs(&opts)
 	return opts
 }
 
 // afterPowerLoss returns the options for a copy of what is durable now.
-func afterPowerLoss(opts Options, table *MemTable) Options {
-	survivor := NewMemTable()
-	table.set(func() { survivor.rows = maps.Clone(table.rows) })
-	opts.Disk, opts.Table = opts.Disk.(*MemDisk).Clone().Crash(nil), survivor
+func afterPowerLoss(opts Options, table *memstore.Table) Options {
+	survivor := table.Clone()
+	opts.Disk, opts.Table = opts.Disk.(*memstore.Disk).Clone().Crash(nil), survivor
 	return opts
 }
 
@@ -106,7 +105,7 @@ func TestTouchWritesNoValue(t *testing.T) {
 }
 
 func TestFirstTouchBarsOlderBuilds(t *testing.T) {
-	opts := touchOptions(NewMemTable())
+	opts := touchOptions(memstore.NewTable())
 	format := func(s *Store, want string) {
 		t.Helper()
 		if text, err := readRow(s.table, stateKey); err != nil || !strings.Contains(string(text), want) {
@@ -172,7 +171,7 @@ func TestTouchOfADamagedValue(t *testing.T) {
 // each row that the applier or the collector writes.
 func touchWithPowerLosses(t *testing.T) error {
 	const keys = 12
-	table := &steppingTable{MemTable: NewMemTable()}
+	table := &steppingTable{Table: memstore.NewTable()}
 	opts := touchOptions(table)
 	opts.OverlayBytes, opts.SegmentBytes = 8<<10, 2<<10
 	s, err := Open(opts)
@@ -186,7 +185,7 @@ func touchWithPowerLosses(t *testing.T) error {
 		for i := range acked {
 			least[numberedKey(i)] = acked[i].Load()
 		}
-		if err := recovers(afterPowerLoss(opts, table.MemTable), least); err != nil {
+		if err := recovers(afterPowerLoss(opts, table.Table), least); err != nil {
 			failure.CompareAndSwap(nil, &err)
 		}
 	}
@@ -216,7 +215,7 @@ func touchWithPowerLosses(t *testing.T) error {
 
 // touchDuringCollection has a touch applied after the collector has found its record live.
 func touchDuringCollection(t *testing.T) error {
-	table := &steppingTable{MemTable: NewMemTable()}
+	table := &steppingTable{Table: memstore.NewTable()}
 	var armed atomic.Bool
 	var s *Store
 	var touched atomic.Pointer[[]byte]
@@ -245,7 +244,7 @@ func touchDuringCollection(t *testing.T) error {
 
 // dropBelowATouch loses power after a drop that has not waited for the overlay.
 func dropBelowATouch(t *testing.T) error {
-	table := NewMemTable()
+	table := memstore.NewTable()
 	opts := touchOptions(table)
 	s, stop := running(t, opts)
 	defer stop()
@@ -261,7 +260,7 @@ func dropBelowATouch(t *testing.T) error {
 
 // putWithTheSameToken replaces a value by another of its length and token, as a client that chooses tokens can.
 func putWithTheSameToken(t *testing.T) error {
-	s, stop := running(t, touchOptions(NewMemTable()))
+	s, stop := running(t, touchOptions(memstore.NewTable()))
 	defer stop()
 	key := []byte("key")
 	put(t, s, "key", 1, large)

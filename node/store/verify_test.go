@@ -10,12 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
 
 // verified is a table that finds itself damaged when told to.
 type verified struct {
-	*MemTable
+	*memstore.Table
 	damaged atomic.Bool
 }
 
@@ -28,8 +29,8 @@ func (v *verified) Verify(func(time.Duration) error) error {
 
 func TestDamagedTableEndsTheVotes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table := &verified{MemTable: NewMemTable()}
-		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table, VerifyEvery: time.Hour})
+		table := &verified{Table: memstore.NewTable()}
+		opts := small(Options{Disk: emptyDisk(), Table: table, VerifyEvery: time.Hour})
 		s, stop := running(t, opts)
 		time.Sleep(10 * time.Hour)
 		put(t, s, "key", 1, 0)
@@ -55,7 +56,7 @@ func TestDamagedTableEndsTheVotes(t *testing.T) {
 
 // counting is a table that counts how often it is verified.
 type counting struct {
-	*MemTable
+	*memstore.Table
 	checks atomic.Int32
 }
 
@@ -67,8 +68,8 @@ func (v *counting) Verify(func(time.Duration) error) error {
 // TestVerifiedThoughRestarted: a node that is restarted more often than its table is verified has it verified all the same, and as often.
 func TestVerifiedThoughRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table := &counting{MemTable: NewMemTable()}
-		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+		table := &counting{Table: memstore.NewTable()}
+		opts := small(Options{Disk: emptyDisk(), Table: table})
 		opts.VerifyEvery = 3 * time.Hour
 		for range 30 {
 			_, stop := running(t, opts)
@@ -83,8 +84,8 @@ func TestVerifiedThoughRestarted(t *testing.T) {
 
 func TestShortRunsAreVerifiedOncePerDay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table := &counting{MemTable: NewMemTable()}
-		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+		table := &counting{Table: memstore.NewTable()}
+		opts := small(Options{Disk: emptyDisk(), Table: table})
 		opts.VerifyEvery = 24 * time.Hour
 		for run := range 12 {
 			_, stop := running(t, opts)
@@ -99,7 +100,7 @@ func TestShortRunsAreVerifiedOncePerDay(t *testing.T) {
 }
 
 type slowVerify struct {
-	*MemTable
+	*memstore.Table
 	began chan struct{}
 	end   chan struct{}
 }
@@ -118,8 +119,8 @@ func TestVerifyHoldsUpRun(t *testing.T) {
 	for _, fail := range []bool{true, false} {
 		t.Run(fmt.Sprint("fail=", fail), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				disk := NewMemDisk(MemDiskOptions{})
-				v := &slowVerify{NewMemTable(), make(chan struct{}, 1), make(chan struct{})}
+				disk := emptyDisk()
+				v := &slowVerify{memstore.NewTable(), make(chan struct{}, 1), make(chan struct{})}
 				opts := small(Options{Disk: disk, Table: v, VerifyEvery: time.Hour})
 				s, err := Open(opts)
 				if err != nil {
@@ -131,7 +132,7 @@ func TestVerifyHoldsUpRun(t *testing.T) {
 				go func() { ran <- s.Run(ctx) }()
 				<-v.began
 				if fail {
-					disk.SetFaults(MemDiskFaults{Sync: syscall.EIO})
+					disk.SetFaults(memstore.DiskFaults{Sync: syscall.EIO})
 					if err := tryPut(s, "key", 1, 0); !errors.Is(err, ErrFailed) {
 						t.Fatal(err)
 					}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
+	"kai/node/internal/test/memstore"
 	"kai/node/store"
 )
 
@@ -88,8 +89,8 @@ func TestDiskThatHangsDuringALoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var latency atomic.Int64
 		log := slog.New(slog.DiscardHandler)
-		slow := store.MemDiskOptions{SyncLatency: func() time.Duration { return time.Duration(latency.Load()) }}
-		s, err := store.Open(store.Options{Disk: store.NewMemDisk(slow), Table: store.NewMemTable(), Logger: log})
+		slow := memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Duration(latency.Load()) }}
+		s, err := store.Open(store.Options{Disk: memstore.NewDisk(slow), Table: memstore.NewTable(), Logger: log})
 		if err != nil {
 			t.Fatal(err)
 		}

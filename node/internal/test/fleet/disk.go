@@ -11,6 +11,7 @@ import (
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/storage/handover"
+	"kai/node/internal/test/memstore"
 	"kai/node/membership"
 	"kai/node/ring"
 	"kai/node/store"
@@ -22,8 +23,8 @@ var errDisk = errors.New("input/output error")
 type disk struct {
 	mu       sync.Mutex
 	random   dice
-	log      *store.MemDisk
-	table    *store.MemTable
+	log      *memstore.Disk
+	table    *memstore.Table
 	identity datadir.Identity
 	founding membership.FoundingState
 	starts   []byte
@@ -49,14 +50,14 @@ func newDisk(random dice) *disk {
 func (d *disk) empty() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.log, d.table = store.NewMemDisk(store.MemDiskOptions{SyncLatency: d.sync}), store.NewMemTable()
+	d.log, d.table = memstore.NewDisk(memstore.DiskOptions{SyncLatency: d.sync}), memstore.NewTable()
 	d.identity = datadir.Identity{Node: ring.NodeID(fmt.Sprintf("%016x", d.random.Uint64()))}
 	d.founding, d.starts = membership.FoundingState{}, nil
 	d.handover, d.removedSummary = map[string]keptFile{}, keptFile{}
 }
 
 // open counts a start of p. If p has been killed, the disk already belongs to the next process.
-func (d *disk) open(p *process) (datadir.Identity, *store.MemDisk, *store.MemTable, error) {
+func (d *disk) open(p *process) (datadir.Identity, *memstore.Disk, *memstore.Table, error) {
 	d.mu.Lock()
 	if !p.alive() {
 		d.mu.Unlock()
@@ -64,7 +65,7 @@ func (d *disk) open(p *process) (datadir.Identity, *store.MemDisk, *store.MemTab
 	}
 	stored, random, log, table := d.identity, d.random.Uint64(), d.log, d.table
 	if d.failed {
-		d.log.SetFaults(store.MemDiskFaults{Write: errDisk, Sync: errDisk})
+		d.log.SetFaults(memstore.DiskFaults{Write: errDisk, Sync: errDisk})
 	}
 	d.mu.Unlock()
 	save := func(id datadir.Identity) error {
@@ -136,7 +137,7 @@ func (d *disk) fail() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failed = true
-	d.log.SetFaults(store.MemDiskFaults{Write: errDisk, Sync: errDisk})
+	d.log.SetFaults(memstore.DiskFaults{Write: errDisk, Sync: errDisk})
 }
 
 // state returns the node that lives on the disk, and whether the disk works.

@@ -1,4 +1,6 @@
-package store
+// Package memstore has a disk and a table in memory for the store, which can crash and fail. It does not import package
+// store, whose own tests use it.
+package memstore
 
 import (
 	"io"
@@ -11,54 +13,78 @@ import (
 	"time"
 )
 
-// MemDisk is a Disk in memory that can crash, for tests and simulations. It never sleeps with its
+// Disk is a store.Disk in memory that can crash, for tests and simulations. It never sleeps with its
 // lock held: in a synctest bubble, time stands still while someone waits for a lock.
-type MemDisk struct {
+type Disk struct {
 	mu      sync.Mutex
 	files   map[string]*memFile
 	removed map[string]*memFile // may be back after a crash
 	dead    bool
 	used    int64
-	opts    MemDiskOptions
-	faults  MemDiskFaults
+	opts    DiskOptions
+	faults  DiskFaults
 }
 
-// MemDiskOptions are the disk's nature.
-type MemDiskOptions struct {
+// DiskOptions are the disk's nature.
+type DiskOptions struct {
 	// Capacity in bytes; 0: no limit.
 	Capacity int64
 	// SyncLatency is how long Sync takes; nil: no time. Called by many goroutines.
 	SyncLatency func() time.Duration
 }
 
-// MemDiskFaults are errors that calls return from now on; nil: none.
-type MemDiskFaults struct{ Write, Sync, Create, Read error }
+// DiskFaults are errors that calls return from now on; nil: none.
+type DiskFaults struct{ Write, Sync, Create, Read error }
+
+// file is identical to store.File.
+type file = interface {
+	io.ReaderAt
+	io.WriterAt
+	WriteSync(p []byte, off int64) error
+	Sync() error
+	Size() (int64, error)
+	Close() error
+}
 
 type memFile struct {
-	disk    *MemDisk
+	disk    *Disk
 	data    []byte
 	durable []byte
 	// dirty is the stretch of data written since the last Sync.
 	from, to int
 }
 
-// NewMemDisk returns an empty disk.
-func NewMemDisk(opts MemDiskOptions) *MemDisk {
-	return &MemDisk{files: map[string]*memFile{}, removed: map[string]*memFile{}, opts: opts}
+// NewDisk returns an empty disk.
+func NewDisk(opts DiskOptions) *Disk {
+	return &Disk{files: map[string]*memFile{}, removed: map[string]*memFile{}, opts: opts}
 }
 
 // SetFaults replaces the faults.
-func (d *MemDisk) SetFaults(f MemDiskFaults) {
+func (d *Disk) SetFaults(f DiskFaults) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.faults = f
 }
 
 // SetCapacity replaces the capacity.
-func (d *MemDisk) SetCapacity(bytes int64) {
+func (d *Disk) SetCapacity(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.opts.Capacity = bytes
+}
+
+// Used returns the size of all files.
+func (d *Disk) Used() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.used
+}
+
+// SetFree sets the capacity so that the disk has so many bytes free now.
+func (d *Disk) SetFree(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.opts.Capacity = d.used + bytes
 }
 
 const sector = 512
@@ -66,11 +92,11 @@ const sector = 512
 // Crash ends d, whose calls fail from now on, and returns the disk that is found afterwards: what was
 // synced, and, if rng is given, some of what was not: of each file either a torn beginning of it or
 // any of its sectors; removed files may be back. Faults are not inherited.
-func (d *MemDisk) Crash(rng *rand.Rand) *MemDisk {
+func (d *Disk) Crash(rng *rand.Rand) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.dead = true
-	next := NewMemDisk(d.opts)
+	next := NewDisk(d.opts)
 	for _, name := range slices.Sorted(maps.Keys(d.files)) {
 		next.put(name, d.files[name].survive(rng))
 	}
@@ -82,7 +108,7 @@ func (d *MemDisk) Crash(rng *rand.Rand) *MemDisk {
 	return next
 }
 
-func (d *MemDisk) put(name string, data []byte) {
+func (d *Disk) put(name string, data []byte) {
 	d.used += int64(len(data))
 	d.files[name] = &memFile{disk: d, data: data, durable: slices.Clone(data)}
 }
@@ -108,7 +134,7 @@ func (f *memFile) survive(rng *rand.Rand) []byte {
 }
 
 // Corrupt applies change to the content of a file, as a fault of the medium would.
-func (d *MemDisk) Corrupt(name string, change func(data []byte)) error {
+func (d *Disk) Corrupt(name string, change func(data []byte)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f := d.files[name]
@@ -121,10 +147,10 @@ func (d *MemDisk) Corrupt(name string, change func(data []byte)) error {
 }
 
 // Clone returns an independent copy of the disk as it is, faults excepted.
-func (d *MemDisk) Clone() *MemDisk {
+func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := NewMemDisk(d.opts)
+	next := NewDisk(d.opts)
 	for name, f := range d.files {
 		next.put(name, slices.Clone(f.data))
 		next.files[name].durable = slices.Clone(f.durable)
@@ -137,15 +163,15 @@ func notExist(op, name string) error {
 }
 
 // check returns why a call must fail. The caller holds mu.
-func (d *MemDisk) check(fault error) error {
+func (d *Disk) check(fault error) error {
 	if d.dead {
 		return errCrashed
 	}
 	return fault
 }
 
-// Create implements Disk.
-func (d *MemDisk) Create(name string, size int64) (File, error) {
+// Create implements store.Disk.
+func (d *Disk) Create(name string, size int64) (file, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.check(d.faults.Create); err != nil {
@@ -162,8 +188,8 @@ func (d *MemDisk) Create(name string, size int64) (File, error) {
 	return d.files[name], nil
 }
 
-// Open implements Disk.
-func (d *MemDisk) Open(name string) (File, error) {
+// Open implements store.Disk.
+func (d *Disk) Open(name string) (file, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.check(nil); err != nil {
@@ -175,15 +201,15 @@ func (d *MemDisk) Open(name string) (File, error) {
 	return d.files[name], nil
 }
 
-// List implements Disk.
-func (d *MemDisk) List() ([]string, error) {
+// List implements store.Disk.
+func (d *Disk) List() ([]string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Sorted(maps.Keys(d.files)), d.check(nil)
 }
 
-// Rename implements Disk.
-func (d *MemDisk) Rename(from, to string) error {
+// Rename implements store.Disk.
+func (d *Disk) Rename(from, to string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.check(d.faults.Write); err != nil {
@@ -198,8 +224,8 @@ func (d *MemDisk) Rename(from, to string) error {
 	return nil
 }
 
-// Remove implements Disk.
-func (d *MemDisk) Remove(name string) error {
+// Remove implements store.Disk.
+func (d *Disk) Remove(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.check(d.faults.Write); err != nil {
@@ -215,8 +241,8 @@ func (d *MemDisk) Remove(name string) error {
 	return nil
 }
 
-// Free implements Disk.
-func (d *MemDisk) Free() (uint64, error) {
+// Free implements store.Disk.
+func (d *Disk) Free() (uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.opts.Capacity == 0 {
@@ -225,7 +251,7 @@ func (d *MemDisk) Free() (uint64, error) {
 	return uint64(max(0, d.opts.Capacity-d.used)), d.check(nil)
 }
 
-// WriteAt implements File.
+// WriteAt implements store.File.
 func (f *memFile) WriteAt(b []byte, off int64) (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
@@ -246,7 +272,7 @@ func (f *memFile) WriteAt(b []byte, off int64) (int, error) {
 	return copy(f.data[off:], b), nil
 }
 
-// ReadAt implements File.
+// ReadAt implements store.File.
 func (f *memFile) ReadAt(b []byte, off int64) (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
@@ -263,7 +289,7 @@ func (f *memFile) ReadAt(b []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// Sync implements File. What was written when it began is durable when it ends; in between, no
+// Sync implements store.File. What was written when it began is durable when it ends; in between, no
 // promise is made.
 func (f *memFile) Sync() error {
 	f.disk.mu.Lock()
@@ -283,7 +309,7 @@ func (f *memFile) Sync() error {
 	return nil
 }
 
-// WriteSync implements File: a crash before it ends may leave any part of p.
+// WriteSync implements store.File: a crash before it ends may leave any part of p.
 func (f *memFile) WriteSync(p []byte, off int64) error {
 	if _, err := f.WriteAt(p, off); err != nil {
 		return err
@@ -291,8 +317,8 @@ func (f *memFile) WriteSync(p []byte, off int64) error {
 	return f.Sync()
 }
 
-// Size implements File.
+// Size implements store.File.
 func (f *memFile) Size() (int64, error) { return int64(len(f.data)), nil }
 
-// Close implements File.
+// Close implements store.File.
 func (f *memFile) Close() error { return nil }

@@ -1,4 +1,4 @@
-package store
+package memstore
 
 import (
 	"bytes"
@@ -8,13 +8,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"kai/node/internal/storage/badgertable"
 )
 
 // errCrashed answers every call on a simulated device that has crashed.
 var errCrashed = errors.New("store: simulated device has crashed")
 
-// MemTable is a Table in memory for tests and simulations.
-type MemTable struct {
+// Table is a store.Table in memory for tests and simulations.
+type Table struct {
 	mu      sync.Mutex
 	rows    map[string]string
 	durable map[string]string // as of the end of the last Apply
@@ -23,19 +25,19 @@ type MemTable struct {
 	latency time.Duration
 }
 
-// NewMemTable returns an empty table.
-func NewMemTable() *MemTable {
-	return &MemTable{rows: map[string]string{}, durable: map[string]string{}}
+// NewTable returns an empty table.
+func NewTable() *Table {
+	return &Table{rows: map[string]string{}, durable: map[string]string{}}
 }
 
 // SetLatency makes every Apply take d, half-way through which half of its rows are written.
-func (t *MemTable) SetLatency(d time.Duration) { t.set(func() { t.latency = d }) }
+func (t *Table) SetLatency(d time.Duration) { t.set(func() { t.latency = d }) }
 
 // SetError makes Apply fail with err; nil ends it.
-func (t *MemTable) SetError(err error) { t.set(func() { t.err = err }) }
+func (t *Table) SetError(err error) { t.set(func() { t.err = err }) }
 
 // Damage flips one bit of the value of each row whose key ends with suffix.
-func (t *MemTable) Damage(suffix []byte) {
+func (t *Table) Damage(suffix []byte) {
 	t.set(func() {
 		for k, v := range t.rows {
 			if bytes.HasSuffix([]byte(k), suffix) && len(v) > 0 {
@@ -47,7 +49,7 @@ func (t *MemTable) Damage(suffix []byte) {
 	})
 }
 
-func (t *MemTable) set(f func()) {
+func (t *Table) set(f func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f()
@@ -55,11 +57,11 @@ func (t *MemTable) set(f func()) {
 
 // Crash ends t, whose calls fail from now on, and returns what is found after a crash: what Apply
 // has returned for, and of an unfinished Apply the rows already written, or, if rng says so, none.
-func (t *MemTable) Crash(rng *rand.Rand) *MemTable {
+func (t *Table) Crash(rng *rand.Rand) *Table {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dead = true
-	next := NewMemTable()
+	next := NewTable()
 	next.rows = maps.Clone(t.durable)
 	if rng != nil && rng.IntN(2) == 0 {
 		next.rows = maps.Clone(t.rows)
@@ -68,8 +70,15 @@ func (t *MemTable) Crash(rng *rand.Rand) *MemTable {
 	return next
 }
 
-// Get implements Table.
-func (t *MemTable) Get(dst, key []byte) ([]byte, bool, error) {
+// Clone returns an independent table with the rows that t has now, including those of an unfinished Apply.
+func (t *Table) Clone() *Table {
+	next := NewTable()
+	t.set(func() { next.rows, next.durable = maps.Clone(t.rows), maps.Clone(t.rows) })
+	return next
+}
+
+// Get implements store.Table.
+func (t *Table) Get(dst, key []byte) ([]byte, bool, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.dead {
@@ -79,15 +88,15 @@ func (t *MemTable) Get(dst, key []byte) ([]byte, bool, error) {
 	return append(dst, v...), ok, nil
 }
 
-// Apply implements Table.
-func (t *MemTable) Apply(rows []Row) error {
+// Apply implements store.Table.
+func (t *Table) Apply(rows []badgertable.Row) error {
 	t.mu.Lock()
 	latency := t.latency
 	t.mu.Unlock()
 	half := 0
 	if latency > 0 {
 		half = len(rows) / 2
-		time.Sleep(latency / 2) // outside the lock: see MemDisk
+		time.Sleep(latency / 2) // outside the lock: see Disk
 		if err := t.write(rows[:half]); err != nil {
 			return err
 		}
@@ -102,7 +111,7 @@ func (t *MemTable) Apply(rows []Row) error {
 	return nil
 }
 
-func (t *MemTable) write(rows []Row) error {
+func (t *Table) write(rows []badgertable.Row) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.dead {
@@ -115,7 +124,7 @@ func (t *MemTable) write(rows []Row) error {
 	return nil
 }
 
-func store(content map[string]string, rows []Row) {
+func store(content map[string]string, rows []badgertable.Row) {
 	for _, r := range rows {
 		if r.Delete {
 			delete(content, string(r.Key))
@@ -125,21 +134,21 @@ func store(content map[string]string, rows []Row) {
 	}
 }
 
-// Scan implements Table.
-func (t *MemTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
+// Scan implements store.Table.
+func (t *Table) Scan(from, to []byte, fn func(key, value []byte) error) error {
 	t.mu.Lock()
 	if t.dead {
 		t.mu.Unlock()
 		return errCrashed
 	}
-	var rows []Row
+	var rows []badgertable.Row
 	for k, v := range t.rows {
 		if k >= string(from) && k < string(to) {
-			rows = append(rows, Row{Key: []byte(k), Value: []byte(v)})
+			rows = append(rows, badgertable.Row{Key: []byte(k), Value: []byte(v)})
 		}
 	}
 	t.mu.Unlock()
-	slices.SortFunc(rows, func(a, b Row) int { return bytes.Compare(a.Key, b.Key) })
+	slices.SortFunc(rows, func(a, b badgertable.Row) int { return bytes.Compare(a.Key, b.Key) })
 	for _, r := range rows {
 		if err := fn(r.Key, r.Value); err != nil {
 			return err
@@ -148,8 +157,8 @@ func (t *MemTable) Scan(from, to []byte, fn func(key, value []byte) error) error
 	return nil
 }
 
-// Verify implements Table. The rows have no checksums of their own.
-func (t *MemTable) Verify(func(time.Duration) error) error { return nil }
+// Verify implements store.Table. The rows have no checksums of their own.
+func (t *Table) Verify(func(time.Duration) error) error { return nil }
 
-// Close implements Table; the content stays.
-func (t *MemTable) Close() error { return nil }
+// Close implements store.Table; the content stays.
+func (t *Table) Close() error { return nil }
