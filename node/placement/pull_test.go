@@ -64,7 +64,7 @@ func (t *taker) MarkPulled(_ ring.Partition, _ uint32, _ record.Ballot, done fun
 }
 
 // A source that has not heard of the move, or lost a page, is asked again, and nobody else is asked in its
-// place; one that is gone is not.
+// place; one that is gone is not. A source that answers is asked twice: for its page, and for its sums in agree.
 func TestPullAsksAgain(t *testing.T) {
 	joint := ring.Configuration{Epoch: 2, Members: []ring.NodeID{"b", "c", "d"}, Next: []ring.NodeID{"a", "c", "d"}}
 	for _, c := range []struct {
@@ -73,11 +73,11 @@ func TestPullAsksAgain(t *testing.T) {
 		sick           bool
 		b, c, d, tells int32
 	}{
-		{"ready", nil, false, 1, 1, 0, 0},
-		{"behind", []message.Status{message.WrongEpoch, message.WrongEpoch}, false, 3, 1, 0, 2},
-		{"loses a page", []message.Status{message.TimedOut, message.Busy}, false, 3, 1, 0, 0},
-		{"refuses", []message.Status{message.NotVoting}, false, 1, 1, 1, 0},
-		{"gone", []message.Status{message.TimedOut}, true, 0, 1, 1, 0},
+		{"ready", nil, false, 2, 2, 0, 0},
+		{"behind", []message.Status{message.WrongEpoch, message.WrongEpoch}, false, 4, 2, 0, 2},
+		{"loses a page", []message.Status{message.TimedOut, message.Busy}, false, 4, 2, 0, 0},
+		{"refuses", []message.Status{message.NotVoting}, false, 1, 2, 2, 0},
+		{"gone", []message.Status{message.TimedOut}, true, 0, 2, 2, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b, others := &source{first: c.first, sick: c.sick}, []*source{{}, {}}

@@ -56,7 +56,7 @@ func TestPassAsksTogether(t *testing.T) {
 		diverged, closer int
 	}{
 		"alike":      {},
-		"one is not": {b: member{more: map[ring.Partition]bool{100: true}}, diverged: 1, closer: 2}, // sums and a page
+		"one is not": {b: member{more: map[ring.Partition]bool{100: true}}, diverged: 1, closer: 3}, // sums, history, page
 		"unknown":    {c: member{unknown: true}, closer: partitions},
 	} {
 		t.Run(name, func(t *testing.T) {
