@@ -163,7 +163,7 @@ func TestHedge(t *testing.T) {
 					t.Errorf("slow %s: asked %v, %d hedges, %v", ids[slow], asked, r.nodes[at].Counters().Hedges.Load(), time.Since(begun))
 				}
 				for i, w := range r.nodes[at].wires {
-					if said := w.slow.Load(); (said == 1) != (i == slow && r.nodes[at].Counters().Hedges.Load() == 1) {
+					if said := w.slow.Load(); (said == 1) != (i == slow && i != at && r.nodes[at].Counters().Hedges.Load() == 1) {
 						t.Errorf("slow %s: %s was said to be %d times", ids[slow], ids[i], said)
 					}
 				}
