@@ -129,6 +129,9 @@ func (c *conn) survives(err error) bool {
 
 func (c *conn) close() {
 	c.countLeft()
+	if c.footprint.dropped.Load() {
+		c.refused(causeOverloaded, "a connection was reset, because its unread input did not fit in memory", false)
+	}
 	if c.long != nil {
 		c.releaseLongGet()
 	}

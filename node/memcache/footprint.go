@@ -26,6 +26,9 @@ const (
 const (
 	// leanBatch is the number of commands that a batch may have however short memory is.
 	leanBatch = 4
+	// firstBatchBytes is charged until a connection has parsed its first batch. It is what such a batch can keep while
+	// its client does not read.
+	firstBatchBytes = leanBatch*(commandBytes+smallValue) + 3*leanReplies
 	// leanReplies takes the place of flushAt while memory is short.
 	leanReplies = 8 << 10
 	// unsentStep is how much a connection writes before it asks the kernel for what is still unsent. It is also what a
@@ -57,6 +60,8 @@ type footprint struct {
 	busy, unsent atomic.Int32
 	unsentSince  atomic.Int64
 	throttled    atomic.Bool
+	// waits is set in awaitMemory, and dropped by dropInput.
+	waits, dropped atomic.Bool
 }
 
 func (m *memory) init(total int64) {
@@ -84,9 +89,19 @@ func (m *memory) short(more int) bool {
 // throttles reports that sockets should accept few unsent bytes.
 func (m *memory) throttles() bool { return m.unsent.Load() > m.total/4 }
 
-// admits reports that a connection may begin a request. Nothing measures unsent during a stop.
-func (m *memory) admits(stopping bool) bool {
-	return m.busy.Load() < m.busyLimit() && (stopping || m.unsent.Load() < m.total/2)
+// admit charges bytes if a connection may begin a request. The test and the charge are one step, because the garbage
+// collector can hold up any number of connections at their next allocation. Nothing measures unsent during a stop.
+func (m *memory) admit(bytes int64, stopping bool) bool {
+	for stopping || m.unsent.Load() < m.total/2 {
+		busy := m.busy.Load()
+		if busy >= m.busyLimit() {
+			break
+		}
+		if m.busy.CompareAndSwap(busy, busy+bytes) {
+			return true
+		}
+	}
+	return false
 }
 
 func (m *memory) wake() {
@@ -98,27 +113,30 @@ func (m *memory) wake() {
 	}
 }
 
-// awaitMemory waits until the connection may begin a request or a handshake, and then calls take, which charges for it.
-// A waiting connection holds no busy memory, so waits cannot deadlock. Its input stays in the kernel.
-func (c *conn) awaitMemory(take func(*conn)) {
-	m := &c.server.memory
-	if m.total == 0 || m.waiting.Load() == 0 && m.admits(false) {
-		take(c)
+// awaitMemory waits until the connection may begin a request or a handshake, and charges it that many bytes. A waiting
+// connection holds no busy memory, so waits cannot deadlock. Its input stays in the kernel.
+func (c *conn) awaitMemory(bytes int) {
+	m, f := &c.server.memory, &c.footprint
+	if m.total == 0 {
 		return
 	}
-	m.waiting.Add(1)
-	m.turn <- struct{}{}
-	for stopping := c.owner.ctx.Done(); !m.admits(c.owner.ctx.Err() != nil); {
-		select {
-		case <-m.freed:
-		case <-stopping:
-			stopping = nil
+	if m.waiting.Load() > 0 || !m.admit(int64(bytes), false) {
+		f.waits.Store(true)
+		m.waiting.Add(1)
+		m.turn <- struct{}{}
+		for stopping := c.owner.ctx.Done(); !m.admit(int64(bytes), c.owner.ctx.Err() != nil); {
+			select {
+			case <-m.freed:
+			case <-stopping:
+				stopping = nil
+			}
 		}
+		m.waiting.Add(-1)
+		f.waits.Store(false)
+		<-m.turn
+		c.arrival.idleSince = 0 // the age of the input is measured, but is not the node's lag
 	}
-	take(c)
-	m.waiting.Add(-1)
-	<-m.turn
-	c.arrival.idleSince = 0 // the age of the input is measured, but is not the node's lag
+	f.busy.Add(int32(bytes))
 }
 
 // setBusy replaces what the connection is charged for its requests.
@@ -151,14 +169,16 @@ func (c *conn) workBytes() int {
 	return n
 }
 
-// takeWork gives the connection its buffers. While memory is short, they lose what earlier requests have grown.
+// takeWork waits for memory, and gives the connection its buffers. While memory is short, they lose what earlier
+// requests have grown.
 func (c *conn) takeWork() {
+	c.awaitMemory(stackBytes + int(unsafe.Sizeof(work{})) + firstBatchBytes)
 	w := c.server.buffers.get()
 	if c.server.memory.short(0) && (cap(w.out) > 2*leanReplies || cap(w.entries) > 4*leanBatch) {
 		w.out, w.entries, w.ops, w.results, w.subset = nil, nil, nil, nil, subset{}
 	}
 	c.work = w
-	c.chargeBatch(0)
+	c.chargeBatch(firstBatchBytes)
 }
 
 // storeBytes estimates what the Store will hold for the batch that is being parsed.
@@ -301,5 +321,44 @@ func (l *listening) reviewMemory(now int64) {
 		left -= int64(c.footprint.busy.Load()) + int64(c.footprint.unsent.Load())
 		c.evict()
 	}
+	if needed || m.unsent.Load() > 0 {
+		l.dropInput(now)
+	}
 	m.wake()
+}
+
+// dropInput is the last resort when the kernel's socket buffers are about to get the process killed. It resets the
+// connections that have the most unread input, among those that wait for memory or for a client that does not read.
+// Nothing less frees that input, and a kill would lose it too.
+func (l *listening) dropInput(now int64) {
+	s := l.server
+	if s.opt.SocketExcess == nil {
+		return
+	}
+	excess := s.opt.SocketExcess()
+	if excess <= 0 {
+		return
+	}
+	type candidate struct {
+		*conn
+		unread int
+	}
+	var largest []candidate
+	l.each(func(c *conn) {
+		since := c.stalledSince()
+		idle := c.footprint.waits.Load() || since != 0 && now-since >= int64(s.memory.stalledAfter)
+		if !idle || c.socket.isUnix() { // the sender pays for the input of a Unix socket
+			return
+		}
+		if n := c.socket.unread(); n >= baseBuffer {
+			largest = append(largest, candidate{c, n})
+		}
+	})
+	slices.SortFunc(largest, func(a, b candidate) int { return cmp.Compare(b.unread, a.unread) })
+	for ; excess > 0 && len(largest) > 0; largest = largest[1:] {
+		c := largest[0]
+		excess -= int64(c.unread)
+		c.footprint.dropped.Store(true)
+		c.socket.disconnect()
+	}
 }

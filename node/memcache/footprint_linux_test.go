@@ -2,9 +2,12 @@ package memcache
 
 import (
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"kai/node/internal/test/testwait"
@@ -14,10 +17,17 @@ import (
 type budgeted struct {
 	*Server
 	connect func() net.Conn
+	// excess is what Options.SocketExcess returns, and asked counts its calls.
+	excess, asked *atomic.Int64
 }
 
 func startBudgeted(t *testing.T, transport string, bytes int64) budgeted {
 	o := Options{Store: trivial{make([]byte, 3000)}, ConnectionBytes: bytes}
+	var excess, asked atomic.Int64
+	o.SocketExcess = func() int64 {
+		asked.Add(1)
+		return excess.Load()
+	}
 	var config *tls.Config
 	if transport == "TLS" {
 		config = withTLS(t, &o)
@@ -49,7 +59,7 @@ func startBudgeted(t *testing.T, transport string, bytes int64) budgeted {
 			return tls.Client(nc, config)
 		}
 		return nc
-	}}
+	}, &excess, &asked}
 }
 
 // inKernel asks the kernel for the unsent replies of all connections.
@@ -164,4 +174,57 @@ func TestTLSBuffersCountAgainstTheBudget(t *testing.T) {
 		t.Errorf("%d connections are left, and %d were counted", s.Connections(),
 			refusalsOf(s.Server, causeTooManyConnections))
 	}
+}
+
+// The garbage collector can hold up every connection at the allocation of its buffers.
+func TestConnectionsAreChargedBeforeTheyAllocate(t *testing.T) {
+	const budget, clients = 4 << 20, 150
+	s := startBudgeted(t, "plaintext", budget)
+	var allocating atomic.Int32
+	collected := make(chan struct{})
+	defer close(collected)
+	s.buffers.works.New = func() any {
+		allocating.Add(1)
+		<-collected
+		return new(work)
+	}
+	for range clients {
+		sendText(t, s.connect(), "get k\r\n")
+	}
+	testwait.Until(t, "all allocate or wait", func() bool { return allocating.Load()+s.memory.waiting.Load() == clients })
+	if n := allocating.Load(); n*(baseBuffer+firstBatchBytes) > budget {
+		t.Errorf("%d connections were admitted", n)
+	}
+}
+
+func TestWaitingInputIsDroppedOnlyForLackOfMemory(t *testing.T) {
+	const budget, sets = 4 << 20, 40
+	s := startBudgeted(t, "plaintext", budget)
+	loader, small := s.connect(), s.connect()
+	s.serves(t, loader)
+	s.serves(t, small)
+	load := strings.Repeat(setOf("k", 1000), sets)
+	wait := func() {
+		testwait.Until(t, "both are idle", func() bool { return s.memory.busy.Load() == 0 })
+		s.memory.busy.Add(budget)
+		sendText(t, loader, load)
+		sendText(t, small, "mn\r\n")
+		testwait.Until(t, "both wait", func() bool { return s.memory.waiting.Load() == 2 })
+		asked := s.asked.Load()
+		testwait.Until(t, "a sweep has ended", func() bool { return s.asked.Load() >= asked+2 })
+		s.memory.busy.Add(-budget)
+	}
+
+	wait()
+	expect(t, loader, strings.Repeat(lineStored, sets))
+	expect(t, small, lineMetaNoop)
+	wantRefusals(t, s.Server, nil)
+
+	s.excess.Store(budget)
+	wait()
+	expect(t, small, lineMetaNoop)
+	if n, err := loader.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the loader read %d bytes and %v, want a reset", n, err)
+	}
+	testwait.Until(t, "the reset is counted", func() bool { return refusalsOf(s.Server, causeOverloaded) == 1 })
 }

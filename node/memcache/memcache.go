@@ -73,6 +73,9 @@ type Options struct {
 	// ConnectionBytes bounds the other memory of connections; 0 means no bound. Beyond it, requests wait, new
 	// connections are refused, and those whose clients have stalled are closed.
 	ConnectionBytes int64
+	// SocketExcess returns how many bytes the kernel's socket buffers must give up, or the process may be killed. It may
+	// be nil.
+	SocketExcess func() int64
 	// SpoolDir is a directory for the requests that are still arriving when no read buffer is free, so that slow
 	// clients delay nobody else. SpoolBytes returns how large their file may grow now, and must not block. Unless both
 	// are set, such requests wait for a buffer. The file also takes the pipelines that have waited in AwaitStart.

@@ -124,7 +124,7 @@ func (c *conn) ready() bool {
 		if !c.waking.storeStarted {
 			c.waking.waits = c.server.waits.Load()
 		}
-		c.awaitMemory((*conn).takeWork)
+		c.takeWork()
 	}
 	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
 		if !c.fitBuffer() {

@@ -74,7 +74,7 @@ func (c *conn) negotiate() bool {
 	s.mu.Unlock()
 	layer := &tlsLayer{Conn: c.socket.nc, socket: &c.socket, handshakeLeft: maxHandshakeBytes}
 	layer.tls = tls.Server(layer, s.guard.tls)
-	c.awaitMemory(func(c *conn) { c.setBusy(handshakeBytes) })
+	c.awaitMemory(handshakeBytes)
 	c.hold.park()
 	err := layer.tls.Handshake()
 	c.hold.unpark()

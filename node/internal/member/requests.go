@@ -57,7 +57,7 @@ func (m *Member) wireRequests() {
 		Now:    m.clocks.Now, NowChecked: m.clocks.Checked, Logger: m.log,
 		Lister: lister{m.Keys, m.activity}, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, ConnectionBytes: m.o.Budget.Connections, Starved: m.Admission.Starved,
-		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,
+		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes, SocketExcess: limits.SocketExcess,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
 		Expiration: cfg.Expiration, MaxExpiry: cfg.MaxExpiry, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
 		NearestReads: cfg.Reads == config.ReadsNearest, ReadGuard: m.ReadGuard,

@@ -49,3 +49,46 @@ func cgroupMemory(root string) (lowest int64, dir string) {
 	}
 	return lowest, dir
 }
+
+// usage is the state of a cgroup's memory, in bytes.
+type usage struct {
+	limit   int64
+	room    int64 // free memory and evictable files
+	sockets int64 // 0 under cgroup v1, where they do not count against the limit
+}
+
+// cgroupUse returns the usage of the cgroup that has the lowest limit.
+func cgroupUse(root string) (use usage, known bool) {
+	limit, dir := cgroupMemory(root)
+	stat, err := os.ReadFile(filepath.Join(dir, "memory.stat"))
+	current, prefix := "memory.current", ""
+	if strings.Contains(string(stat), "total_active_file") { // v1, where only these fields include child groups
+		current, prefix = "memory.usage_in_bytes", "total_"
+	}
+	use = usage{limit: limit, room: min(limit, noCgroup)}
+	for line := range strings.Lines(string(stat)) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		switch bytes, _ := strconv.ParseInt(value, 10, 64); name {
+		case prefix + "active_file", prefix + "inactive_file":
+			use.room += bytes
+		case "sock":
+			use.sockets = bytes
+		}
+	}
+	text, _ := os.ReadFile(filepath.Join(dir, current))
+	used, parseErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	use.room -= used
+	return use, dir != "" && err == nil && parseErr == nil
+}
+
+// SocketExcess returns how many bytes the kernel's socket buffers have taken from the last eighth of the cgroup's
+// limit, which is the page cache's. They may always have a sixteenth. The kernel cannot reclaim them.
+func SocketExcess() int64 { return socketExcess("/") }
+
+func socketExcess(root string) int64 {
+	use, known := cgroupUse(root)
+	if !known {
+		return 0
+	}
+	return max(min(use.sockets-use.limit/16, use.limit/8-use.room), 0)
+}

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -36,5 +37,31 @@ func TestLowestOfHighAndMax(t *testing.T) {
 				t.Errorf("%d MiB from %s, want 512 from %s", limit/mib, dir, c.dir)
 			}
 		})
+	}
+}
+
+func TestSocketExcess(t *testing.T) {
+	for name, c := range map[string]struct{ used, files, sockets, want int64 }{
+		"much is free":                   {400, 10, 200, 0},
+		"the page cache has its share":   {512, 64, 200, 0},
+		"the heap is to blame":           {512, 4, 30, 0},
+		"sockets take the page cache's":  {510, 12, 200, 50},
+		"they take only a part of those": {512, 4, 42, 10},
+	} {
+		root := t.TempDir()
+		stat := fmt.Appendf(nil, "anon 1\nsock %d\ninactive_file %d\nactive_file 0\n", c.sockets*mib, c.files*mib)
+		if err := os.CopyFS(root, fstest.MapFS{
+			"sys/fs/cgroup/memory.max":     {Data: fmt.Appendln(nil, 512*mib)},
+			"sys/fs/cgroup/memory.current": {Data: fmt.Appendln(nil, c.used*mib)},
+			"sys/fs/cgroup/memory.stat":    {Data: stat},
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if got := socketExcess(root); got != c.want*mib {
+			t.Errorf("%s: %d MiB, want %d", name, got/mib, c.want)
+		}
+	}
+	if got := socketExcess(t.TempDir()); got != 0 {
+		t.Errorf("without a cgroup: %d bytes", got)
 	}
 }

@@ -2,10 +2,6 @@ package limits
 
 import (
 	"log/slog"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -52,19 +48,6 @@ func (t *Thrashing) Recent() bool {
 
 // shortOfPageCache reports whether the cgroup's free memory and evictable files are below thrashPageCache.
 func shortOfPageCache(root string) bool {
-	room, dir := cgroupMemory(root)
-	stat, err := os.ReadFile(filepath.Join(dir, "memory.stat"))
-	usage, prefix := "memory.current", ""
-	if strings.Contains(string(stat), "total_active_file") { // v1, where only these fields include child groups
-		usage, prefix = "memory.usage_in_bytes", "total_"
-	}
-	for line := range strings.Lines(string(stat)) {
-		if f := strings.Fields(line); len(f) == 2 && (f[0] == prefix+"active_file" || f[0] == prefix+"inactive_file") {
-			bytes, _ := strconv.ParseInt(f[1], 10, 64)
-			room = min(room, noCgroup) + bytes
-		}
-	}
-	text, _ := os.ReadFile(filepath.Join(dir, usage))
-	used, parseErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-	return dir != "" && err == nil && parseErr == nil && room-used < thrashPageCache
+	use, known := cgroupUse(root)
+	return known && use.room < thrashPageCache
 }
