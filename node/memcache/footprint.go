@@ -114,13 +114,15 @@ func (m *memory) wake() {
 }
 
 // awaitMemory waits until the connection may begin a request or a handshake, and charges it that many bytes. A waiting
-// connection holds no busy memory, so waits cannot deadlock. Its input stays in the kernel.
-func (c *conn) awaitMemory(bytes int) {
+// connection holds no busy memory, so waits cannot deadlock. Its input stays in the kernel. waitedFrom is when a wait
+// began, by monotonic, or 0.
+func (c *conn) awaitMemory(bytes int) (waitedFrom int64) {
 	m, f := &c.server.memory, &c.footprint
 	if m.total == 0 {
-		return
+		return 0
 	}
 	if m.waiting.Load() > 0 || !m.admit(int64(bytes), false) {
+		waitedFrom = monotonic()
 		f.waits.Store(true)
 		m.waiting.Add(1)
 		m.turn <- struct{}{}
@@ -137,6 +139,7 @@ func (c *conn) awaitMemory(bytes int) {
 		c.arrival.idleSince = 0 // the age of the input is measured, but is not the node's lag
 	}
 	f.busy.Add(int32(bytes))
+	return waitedFrom
 }
 
 // setBusy replaces what the connection is charged for its requests.
@@ -172,10 +175,13 @@ func (c *conn) workBytes() int {
 // takeWork waits for memory, and gives the connection its buffers. While memory is short, they lose what earlier
 // requests have grown.
 func (c *conn) takeWork() {
-	c.awaitMemory(stackBytes + int(unsafe.Sizeof(work{})) + firstBatchBytes)
+	waitedFrom := c.awaitMemory(stackBytes + int(unsafe.Sizeof(work{})) + firstBatchBytes)
 	w := c.server.buffers.get()
 	if c.server.memory.short(0) && (cap(w.out) > 2*leanReplies || cap(w.entries) > 4*leanBatch) {
 		w.out, w.entries, w.ops, w.results, w.subset = nil, nil, nil, nil, subset{}
+	}
+	if waitedFrom != 0 && monotonic()-waitedFrom >= int64(lookEvery) { // for this connection, that was a pause
+		w.earliest = waitedFrom
 	}
 	c.work = w
 	c.chargeBatch(firstBatchBytes)

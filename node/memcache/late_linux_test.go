@@ -1,9 +1,13 @@
 package memcache
 
 import (
+	"context"
 	"fmt"
 	"math"
+	"net"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -171,7 +175,7 @@ func TestAPauseBoundsTheAgeOfInput(t *testing.T) {
 		began := clock.Now()
 		time.Sleep(minPause)
 		if c.paused {
-			s.owner.pauses.sweep(int64(began))
+			s.owner.pauses.turn(int64(began))
 		}
 		sendText(t, s.client, c.input)
 		testwait.Until(t, "the input has arrived", func() bool { return s.socket.unread() > 0 })
@@ -179,5 +183,71 @@ func TestAPauseBoundsTheAgeOfInput(t *testing.T) {
 		if s.close(); c.hidden && earliest != began || !c.hidden && earliest != 0 {
 			t.Errorf("%s: the set may be from %v; the pause began at %v", name, earliest, began)
 		}
+	}
+}
+
+// An overloaded process runs its timers on time, and its connections late.
+func TestOverloadCountsAsAPause(t *testing.T) {
+	var p pauses
+	var working sync.WaitGroup
+	defer working.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	working.Go(func() { p.watch(ctx) })
+	testwait.Until(t, "the first turn", func() bool { return p.turnAt.Load() != 0 })
+	overloaded := make(chan struct{})
+	for range 100 * runtime.GOMAXPROCS(0) { // each keeps a processor for 10 ms
+		working.Go(func() {
+			for <-overloaded; ctx.Err() == nil && p.until.Load() == 0; {
+			}
+		})
+	}
+	close(overloaded)
+	testwait.Until(t, "a pause has ended", func() bool { return p.until.Load() != 0 })
+}
+
+func TestRecentPause(t *testing.T) {
+	const ms = int64(time.Millisecond)
+	for name, c := range map[string]struct {
+		turns     []int64
+		now, want int64
+	}{
+		"none":                    {[]int64{250, 500}, 700, 0},
+		"one that has just ended": {[]int64{250, 1000}, 1100, 250},
+		"one not yet noticed":     {[]int64{250, 500}, 9000, 500},
+		"one after another":       {[]int64{250, 1000}, 9000, 250},
+		"one long ago":            {[]int64{1, 600, 1000, 1400, 1800, 2200, 2600}, 2700, 0},
+	} {
+		var p pauses
+		for _, at := range c.turns {
+			p.turn(at * ms)
+		}
+		if got := p.recent(c.now * ms); got != c.want*ms {
+			t.Errorf("%s: from %d ms, want %d", name, got/ms, c.want)
+		}
+	}
+}
+
+func TestAWaitForMemoryBoundsTheAgeOfInput(t *testing.T) {
+	const budget = 4 << 20
+	earliest := make(chan time.Duration, 1)
+	store := session.Opener(func(client session.Client) session.Session {
+		see := func([]record.Op, []record.Result) { earliest <- client.HiddenArrival() }
+		return hooked{newModel(), see}.Open(client)
+	})
+	s := NewServer(Options{ConnectionBytes: budget, Store: store})
+	s.memory.busy.Add(budget)
+	nc, err := net.Dial("tcp", serveWith(t, s, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	sendText(t, nc, olderSet+"quit\r\n")
+	testwait.Until(t, "the connection waits", func() bool { return s.memory.waiting.Load() == 1 })
+	waiting := clock.Now()
+	time.Sleep(lookEvery)
+	s.memory.busy.Add(-budget)
+	if got := <-earliest; got == 0 || got > waiting {
+		t.Errorf("the set may be from %v; it was waiting at %v", got, waiting)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cenkalti/backoff/v7"
@@ -50,6 +51,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	sweeping, stopSweep := context.WithCancel(ctx)
 	defer stopSweep()
 	l.wg.Go(func() { l.sweep(sweeping) })
+	if _, inKernel := ln.(syscall.Conn); inKernel {
+		l.wg.Go(func() { l.pauses.watch(sweeping) })
+	}
 	l.wg.Go(func() { s.spool.keepTrimmed(sweeping) })
 	err := l.accept(ctx, ln)
 	stopSweep()

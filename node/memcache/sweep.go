@@ -56,11 +56,9 @@ func (l *listening) sweep(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			l.pauses.sweptAt.Store(0) // the missing sweeps are no pause
 			return
 		case <-beat.Next(lookEvery):
 			now := monotonic()
-			l.pauses.sweep(now)
 			l.server.totals[0].n[sheddingSeconds].Add(l.shedder.review(now))
 			l.evictStalled()
 			l.reviewMemory(now)
