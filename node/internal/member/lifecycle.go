@@ -45,13 +45,22 @@ func (m *Member) attachLifecycle(d *DataPath) {
 		},
 	})
 	d.add("first quorums", func(ctx context.Context) error {
-		m.Lifecycle.AwaitQuorums(ctx, m.clocks.Checked, m.Drain.Serving)
+		m.Lifecycle.AwaitQuorums(ctx, m.clocks.Checked, m.servingPartitions)
 		return nil
 	})
 	d.add("supply", func(ctx context.Context) error {
 		d.Topology.AwaitReplicas(ctx, m.Lifecycle.ReadyBefore(), m.Drain.Census)
 		return nil
 	})
+}
+
+// servingPartitions counts the partitions for which a request to this node would succeed. If values can expire, none
+// does before a majority has confirmed the node's clock.
+func (m *Member) servingPartitions(ctx context.Context) int {
+	if n := m.Drain.Serving(ctx); !m.cfg.Expiration || m.clocks.Checked() {
+		return n
+	}
+	return 0
 }
 
 // reportingMembership reports a drain to the lifecycle, whichever component announces it.
