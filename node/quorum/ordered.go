@@ -25,6 +25,8 @@ const (
 	maxHeldBytes = 64 << 10
 	// holdShare is the part of the request timeout for which others wait for a hold.
 	holdShare = 8
+	// holdRounds is the life of a hold, in rounds, where those are too slow for holdShare.
+	holdRounds = 4
 	// maxHoldLife is the longest that a replica lets them wait, whatever the holder asks for.
 	maxHoldLife = time.Second
 	// orderedShare is the part of the request timeout after which Execute defers the rest of an ordered group.
@@ -52,7 +54,9 @@ func (s *Session) executeInOrder(ops []record.Op, results []record.Result) {
 		}
 		if n == 0 {
 			n = s.segment(ops[:1])
+			began := s.ended
 			s.run(ops[:1], results[:1])
+			s.ordering.timeSingle(s.ended-began, results[0])
 		}
 		s.settleLate(ops[:n], results[:n])
 		if results[n-1].Status == record.Unavailable || s.ended-t.began > s.c.opts.Timeout/orderedShare {
@@ -121,7 +125,9 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 	b.limit, b.refused = s.ordering.holdLimit(), 0
 	planned := b.plan(ops)
 	life := min(c.opts.Timeout/holdShare, maxHoldLife)
+	life = max(life, min(holdRounds*s.ordering.slowRound, c.opts.Timeout/2, maxHoldLife))
 	n := b.hold(life)
+	s.ordering.timeHolds(clock.Now()-s.began, life)
 	// After a pause the holds may be about to end. Nothing has been proposed yet, so giving up costs nothing.
 	if n = b.apply(n); clock.Now()-s.began > life/2 {
 		n = 0

@@ -37,6 +37,25 @@ type ordering struct {
 	retries  uint8         // since the last complete batch
 	largest  uint32        // the most bytes that a key of the last batch held
 	took     time.Duration // by the last turn
+	// tooSlow says that the last batch did not get its holds in time. slowRound is how long a round takes, or 0 while
+	// that is not known to matter.
+	tooSlow   bool
+	slowRound time.Duration
+}
+
+// timeHolds follows a round of holds that had the given life.
+func (o *ordering) timeHolds(took, life time.Duration) {
+	if o.tooSlow = took >= life/2; !o.tooSlow && o.slowRound != 0 {
+		o.slowRound = took
+	}
+}
+
+// timeSingle follows a mutation that ran alone. If it succeeds where a batch was too slow, the links or disks are slow
+// but well, and the next holds must live longer. Otherwise every write would wait for the one before it.
+func (o *ordering) timeSingle(took time.Duration, res record.Result) {
+	if o.tooSlow && !undecided(res) {
+		o.slowRound = took
+	}
 }
 
 // holdLimit returns how many bytes each key of the next batch may hold. The more that is, the fewer keys it has.

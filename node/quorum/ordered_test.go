@@ -63,6 +63,25 @@ func TestAnOrderedBatchTakesTwoRoundTrips(t *testing.T) {
 	})
 }
 
+func TestBatchesAdaptToSlowLinks(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		roundTrip := r.nodes[3].opts.Timeout / 10
+		r.each(3, []int{0, 1, 2}, func(w *wire) {
+			w.setHook(func(call *message.Call) message.Status {
+				kept := call.Keep()
+				time.AfterFunc(roundTrip, func() { w.pass(kept) })
+				return taken
+			})
+		})
+		began := time.Now()
+		r.wantAll(r.inOrder(3, sets(100)), record.Stored)
+		if trips := time.Since(began) / roundTrip; trips > 10 {
+			t.Errorf("100 sets took %d round trips", trips)
+		}
+	})
+}
+
 func TestABatchSurvivesTheLossOfAReplicaBetweenItsRounds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newUpgradedRig(t)
