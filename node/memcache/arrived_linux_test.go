@@ -300,3 +300,36 @@ func TestOnlyNoreplyRefusesTheWritesThatItWouldAcknowledge(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyNoreplyKeepsNoreplyClientsFromReturning(t *testing.T) {
+	s := startLoaded(t, "plaintext", Options{})
+	connects := func() bool {
+		nc, err := net.Dial("tcp", s.client.RemoteAddr().String())
+		return err == nil && nc.Close() == nil
+	}
+	s.OnlyNoreply()
+	sendText(t, s.client, "mn\r\n")
+	if expect(t, s.client, lineMetaNoop); !connects() {
+		t.Error("the port is closed although no client has used noreply")
+	}
+	s.send(t, loadSet, 1, 0)
+	s.OnlyNoreply()
+	testwait.Until(t, "the port is closed", func() bool { return !connects() })
+	sendText(t, s.client, loadSet+"mn\r\n")
+	if expect(t, s.client, lineMetaNoop); s.applied.Load() != 2 {
+		t.Errorf("%d of the open connection's 2 writes were applied", s.applied.Load())
+	}
+}
+
+// A busy client gets a reset in the place of a reply.
+func TestReadThatCrossesAStopIsDropped(t *testing.T) {
+	guard := &keyGuard{failed: map[string]bool{}, dropped: map[string]bool{}}
+	s := startLoaded(t, "plaintext", Options{ReadGuard: guard})
+	s.hurried.Store(true)
+	s.send(t, "set a 0 0 1 noreply\r\nx\r\n", 1, 0) // so that the stop does not wait for a pause
+	go func() { _, _ = io.Copy(io.Discard, s.client) }()
+	s.send(t, "mg k\r\n", 1<<30, time.Millisecond)
+	if s.stop(); !guard.dropped["k"] || len(guard.failed) > 0 {
+		t.Errorf("dropped %v, failed %v", guard.dropped, guard.failed)
+	}
+}

@@ -1,6 +1,10 @@
 package memcache
 
-import "kai/node/record"
+import (
+	"time"
+
+	"kai/node/record"
+)
 
 // ReadGuard knows the keys whose reads have just failed, on any node. Many libraries report a failed read as a miss,
 // and their applications then store a new value over the real one. A set of such a key therefore runs as an add, and is
@@ -8,14 +12,18 @@ import "kai/node/record"
 type ReadGuard interface {
 	// Failed protects a key. Announce must follow before the client can learn of the failure.
 	Failed(user string, key []byte)
+	// Dropped is Failed for a read that a stop has answered with a reset. Its client must connect again, so the key is
+	// protected only from connections that are opened afterwards.
+	Dropped(user string, key []byte)
 	// Announce waits briefly for the other nodes to hear of the failures. It reports whether this node is cut off from
 	// nodes that may accept writes without having heard.
 	Announce() (cutOff bool)
 	// Active reports whether any key may be protected. Only then must Succeeded follow each successful read.
 	Active() bool
 	Succeeded(client int, user string, key []byte)
-	// Protects reports whether the client may only create the key. It may wait briefly.
-	Protects(client int, user string, key []byte) bool
+	// Protects reports whether the client, which has connected at opened by clock.Now, may only create the key. It may
+	// wait briefly.
+	Protects(client int, opened time.Duration, user string, key []byte) bool
 }
 
 // guarded reports whether the ReadGuard applies to the connection. Kai's own commands never take an error for a miss,
@@ -26,7 +34,8 @@ func (c *conn) guarded() bool {
 
 // mayOnlyCreate reports whether a set of key may rest on a failed read.
 func (c *conn) mayOnlyCreate(key []byte) bool {
-	return c.guarded() && c.server.opt.ReadGuard.Protects(c.profile.id, c.userName(), key)
+	opened := time.Duration(c.profile.opened)
+	return c.guarded() && c.server.opt.ReadGuard.Protects(c.profile.id, opened, c.userName(), key)
 }
 
 func (c *conn) userName() string {
@@ -127,7 +136,13 @@ func (c *conn) noteUnaskedKeys() {
 	}
 }
 
-func (c *conn) noteKey(key []byte) { c.server.opt.ReadGuard.Failed(c.userName(), key) }
+func (c *conn) noteKey(key []byte) {
+	if guard := c.server.opt.ReadGuard; c.life.state == stateAborted && c.ownerEnds() {
+		guard.Dropped(c.userName(), key)
+	} else {
+		guard.Failed(c.userName(), key)
+	}
+}
 
 func (c *conn) noteKeys(keys []byte) {
 	for key, more := word(keys); len(key) > 0; key, more = word(more) {

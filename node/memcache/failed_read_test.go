@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kai/node/record"
 )
@@ -13,12 +14,14 @@ import (
 // keyGuard is a ReadGuard without time or other nodes.
 type keyGuard struct {
 	failed, announced map[string]bool
-	read              map[string]bool
+	read, dropped     map[string]bool
 	cutOff            bool
 }
 
 func (g *keyGuard) Failed(_ string, key []byte) { g.failed[string(key)] = true }
 func (g *keyGuard) Active() bool                { return len(g.failed) > 0 }
+
+func (g *keyGuard) Dropped(_ string, key []byte) { g.dropped[string(key)] = true }
 
 func (g *keyGuard) Announce() bool {
 	g.announced = maps.Clone(g.failed)
@@ -27,12 +30,13 @@ func (g *keyGuard) Announce() bool {
 
 func (g *keyGuard) Succeeded(_ int, _ string, key []byte) { g.read[string(key)] = true }
 
-func (g *keyGuard) Protects(_ int, _ string, key []byte) bool {
+func (g *keyGuard) Protects(_ int, _ time.Duration, _ string, key []byte) bool {
 	return g.failed[string(key)] && !g.read[string(key)]
 }
 
 func guardedServer(change func(*Options)) (*Server, *model, *keyGuard) {
 	m, g := failingAt(record.Unavailable), &keyGuard{failed: map[string]bool{}, read: map[string]bool{}}
+	g.dropped = map[string]bool{}
 	o := permissive(m)
 	if o.ReadGuard = g; change != nil {
 		change(&o)

@@ -170,6 +170,9 @@ type Server struct {
 	onlyNoreply   atomic.Bool    // and OnlyNoreply
 	noreplyUsed   chan struct{}  // see NoreplyUsed
 	noteNoreply   func()         // closes it once
+	// refusing ends when no further connection is to be accepted.
+	refusing  context.Context //nolint:containedctx // a signal
+	refuseNew context.CancelFunc
 
 	refusals [numCauses]refusals
 	lines    lineBudget
@@ -195,6 +198,7 @@ func NewServer(o Options) *Server {
 		totals:  make([]shard, 2*runtime.GOMAXPROCS(0)),
 		conns:   make(map[int]*conn),
 	}
+	s.refusing, s.refuseNew = context.WithCancel(context.Background())
 	s.noreplyUsed = make(chan struct{})
 	s.noteNoreply = sync.OnceFunc(func() { close(s.noreplyUsed) })
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)

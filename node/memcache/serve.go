@@ -43,7 +43,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		ln.Close()
 		closed <- limit
 	}
-	stop := context.AfterFunc(ctx, func() {
+	accepting, stopAccepting := context.WithCancel(ctx)
+	defer stopAccepting()
+	defer context.AfterFunc(s.refusing, stopAccepting)()
+	stop := context.AfterFunc(accepting, func() {
 		limit := time.Now().Add(s.opt.DrainTimeout)
 		l.awaitNewcomers(limit, l.shedder.stopAdmitting)
 		closeListener(limit)
@@ -55,12 +58,19 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		l.wg.Go(func() { l.pauses.watch(sweeping) })
 	}
 	l.wg.Go(func() { s.spool.keepTrimmed(sweeping) })
-	err := l.accept(ctx, ln)
+	err := l.accept(accepting, ln)
+	closedEarly := err == nil && ctx.Err() == nil // by OnlyNoreply; the open connections are still served
+	if closedEarly {
+		<-ctx.Done()
+	}
 	stopSweep()
 	if stop() {
 		closeListener(time.Now().Add(s.opt.DrainTimeout))
 	}
 	limit := <-closed // the port is free when Serve returns
+	if closedEarly {
+		limit = time.Now().Add(s.opt.DrainTimeout)
+	}
 	l.awaitNewcomers(limit, l.opening)
 	l.drain(limit)
 	s.spool.trim()

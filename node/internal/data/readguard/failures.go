@@ -6,10 +6,12 @@ import (
 )
 
 const (
-	// maxFailures bounds the log. With its index, a full one takes about 9 MiB.
+	// maxFailures bounds the log. With its index, a full one takes about 10 MiB.
 	maxFailures = 1 << 17
 	// logEvery is how often the failures of one key are logged, and so sent to other nodes.
 	logEvery = 2 * time.Second
+	// transit is how much later than its true time a failure may be dated on another node.
+	transit = time.Second
 )
 
 // failure is a failed read of a key by a user. Both are hashes.
@@ -23,6 +25,9 @@ type failure struct {
 // anyKey stands for all keys, for the clients of one user.
 func anyKey(user uint32) uint64 { return uint64(user) }
 
+// droppedKey stands for a key, for the connections that are opened after the failure.
+func droppedKey(key uint64) uint64 { return ^key }
+
 // failures is a log of the failed reads within the Window, with an index by key. Entries have consecutive numbers.
 type failures struct {
 	log    []failure
@@ -33,7 +38,8 @@ type failures struct {
 
 // latest is what the index knows of a key.
 type latest struct {
-	at time.Duration
+	at    time.Duration
+	since time.Duration // its first failure
 	// quietUntil is the time before which the key's next failure on this node is not logged.
 	quietUntil time.Duration
 	entry      uint64 // the number of its newest entry
@@ -49,6 +55,12 @@ func (f *failures) add(e failure) {
 		e.key = anyKey(e.user)
 	}
 	l, known := f.index[e.key]
+	if !known || e.at < l.since {
+		l.since = e.at
+		if known {
+			f.index[e.key] = l
+		}
+	}
 	if known && !e.own && e.at < l.at+logEvery/2 {
 		return // another node repeats what this one knows
 	}
@@ -83,9 +95,12 @@ func (f *failures) expire(now time.Duration) {
 }
 
 // last returns the latest time at which a read of the key may have failed, and whether that is within the Window. user
-// is the one who asks.
-func (f *failures) last(user uint32, key uint64, now time.Duration) (at time.Duration, failed bool) {
+// is the one who asks, on a connection that was opened at the given time.
+func (f *failures) last(user uint32, key uint64, opened, now time.Duration) (at time.Duration, failed bool) {
 	at = max(f.index[key].at, f.index[anyKey(user)].at)
+	if dropped := f.index[droppedKey(key)]; opened >= dropped.since-transit {
+		at = max(at, dropped.at)
+	}
 	return at, at != 0 && now < at+Window
 }
 

@@ -14,7 +14,7 @@ const (
 )
 
 func isFailed(f *failures, key uint64, now time.Duration) bool {
-	_, failed := f.last(user, key, now)
+	_, failed := f.last(user, key, now, now)
 	return failed
 }
 
@@ -87,9 +87,23 @@ func TestOverflowProtectsEveryKeyFromOneUser(t *testing.T) {
 		if !isFailed(log, stranger, start+Window-1) || isFailed(log, stranger, start+Window) {
 			t.Error("the dropped keys are protected for the wrong time")
 		}
-		_, own := log.last(neighbor, theirKey, start)
-		if _, other := log.last(neighbor, stranger, start); !own || other {
+		_, own := log.last(neighbor, theirKey, start, start)
+		if _, other := log.last(neighbor, stranger, start, start); !own || other {
 			t.Errorf("for another user, its failed key is protected: %v; any key is: %v", own, other)
+		}
+	}
+}
+
+func TestDroppedReadConcernsOnlyLaterConnections(t *testing.T) {
+	const key, now = 7, start + 20*time.Second
+	var f failures
+	f.add(failure{key: droppedKey(key), user: user, at: start, own: true})
+	f.add(failure{key: droppedKey(key), user: user, at: start + 10*time.Second, own: true})
+	for _, log := range []*failures{&f, copyOf(t, &f, now, now)} {
+		for opened, want := range map[time.Duration]bool{start - 2*transit: false, start - transit: true, now: true} {
+			if _, got := log.last(user, key, opened, now); got != want {
+				t.Errorf("a connection from %v after the first failure: protected is %t", opened-start, got)
+			}
 		}
 	}
 }

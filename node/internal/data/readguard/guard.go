@@ -113,11 +113,16 @@ func (g *Guard) Active() bool {
 }
 
 // Failed protects a key that a client of this node could not read. Other nodes hear of it in Announce.
-func (g *Guard) Failed(user string, key []byte) {
+func (g *Guard) Failed(user string, key []byte) { g.add(user, ring.Hash(key)) }
+
+// Dropped is Failed for a read that has ended with its connection. It concerns only later connections.
+func (g *Guard) Dropped(user string, key []byte) { g.add(user, droppedKey(ring.Hash(key))) }
+
+func (g *Guard) add(user string, key uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := clock.Now()
-	g.failures.add(failure{key: ring.Hash(key), user: hashUser(user), at: now, own: true})
+	g.failures.add(failure{key: key, user: hashUser(user), at: now, own: true})
 	g.activate(now)
 }
 
@@ -133,7 +138,7 @@ func (g *Guard) Succeeded(client int, user string, key []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	hash, now := ring.Hash(key), clock.Now()
-	if _, failed := g.failures.last(hashUser(user), hash, now); !failed && g.missedAt.Load() == 0 {
+	if _, failed := g.failures.last(hashUser(user), hash, now, now); !failed && g.missedAt.Load() == 0 {
 		return
 	}
 	if g.readers == nil || len(g.readers) >= maxReaders {
@@ -144,7 +149,7 @@ func (g *Guard) Succeeded(client int, user string, key []byte) {
 
 // Protects reports whether a read of the key has failed within the Window, and the client has not read it since. After
 // an absence of this node it first waits briefly to hear of the failures that it has missed.
-func (g *Guard) Protects(client int, user string, key []byte) bool {
+func (g *Guard) Protects(client int, opened time.Duration, user string, key []byte) bool {
 	now := clock.Now()
 	if g.behind(now) {
 		g.catchUp()
@@ -156,7 +161,7 @@ func (g *Guard) Protects(client int, user string, key []byte) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r := reader{client, ring.Hash(key)}
-	failedAt, failed := g.failures.last(hashUser(user), r.key, now)
+	failedAt, failed := g.failures.last(hashUser(user), r.key, opened, now)
 	readAt, read := g.readers[r]
 	if !read {
 		readAt, read = g.olderReaders[r]
