@@ -211,7 +211,7 @@ func newFlight(
 		besides |= flight.Sampled
 	}
 	var class flight.Class
-	if res.Cause == record.NoMemory {
+	if res.Cause == record.NoMemory || res.Cause == record.Deferred {
 		// It has not failed, because it is executed again. If it was sampled, the replicas' spans need their root.
 		class = besides & flight.Sampled
 	} else {

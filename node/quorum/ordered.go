@@ -144,6 +144,12 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 		results[i] = m.m.res
 		s.keepMutation(m.forward, &ops[i], s.ended-s.began)
 	}
+	for i, m := range b.members[n:planned] { // they run again, but the replicas' spans of this try need their root
+		if m.m.context.Sampled() {
+			m.m.res = record.Deferred.Result()
+			s.keepMutation(m.forward, &ops[n+i], s.ended-s.began)
+		}
+	}
 	if s.ordering.learn(max(planned, 1), n, len(b.keys), b.refused); n > 0 {
 		c.counters.OrderedBatches.Add(1)
 		c.counters.OrderedMutations.Add(uint64(n))

@@ -133,3 +133,32 @@ func TestMemberThatIsAskedAgainKeepsItsSpan(t *testing.T) {
 		t.Errorf("the member was told %x and then %x, and another one %x", first, again, other)
 	}
 }
+
+// A batch that is refused its holds has told the replicas its traces all the same.
+func TestEveryTraceOfAnAbandonedBatchHasARoot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		flights := r.recordAll(flight.Options{Sampler: &flight.Sampler{Ratio: 1}})[3]
+		var told []flight.Context
+		r.nodes[3].wires[0].setHook(func(call *message.Call) message.Status {
+			if call.Kind == message.Prepare && call.Hold {
+				told = append(told, flight.Context(call.Trace))
+				return message.Busy
+			}
+			return deliver
+		})
+		r.wantAll(r.inOrder(3, sets(4)), record.Stored)
+		roots := map[string]bool{}
+		for len(flights) > 0 {
+			roots[(<-flights).Trace()] = true
+		}
+		if len(told) == 0 {
+			t.Fatal("no batch was tried")
+		}
+		for _, context := range told {
+			if !roots[context.Trace()] {
+				t.Errorf("trace %s has no root", context.Trace())
+			}
+		}
+	})
+}

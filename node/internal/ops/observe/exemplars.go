@@ -13,6 +13,7 @@ import (
 	"kai/node/flight"
 	"kai/node/memcache"
 	"kai/node/quorum"
+	"kai/node/record"
 )
 
 // exemplarEvery is how often a latency bucket may get a new exemplar.
@@ -39,8 +40,8 @@ func (x *exemplarTable) offer(f *flight.Flight, queue SpanQueue) {
 	if f.Forwarded || f.Internal { // the histograms count this node's clients
 		return
 	}
-	if f.Detail == quorum.DetailNoMemory { // the command runs again, and the histograms count that run
-		return
+	if f.Detail == quorum.DetailNoMemory || f.Detail == record.Deferred.Result().Detail {
+		return // the command runs again, and the histograms count that run
 	}
 	bucket, _ := slices.BinarySearch(memcache.LatencyBounds[:], f.Took.Seconds())
 	key, at := seriesBucket{series{f.Op.String(), memcache.OutcomeOf(f.Status)}, bucket}, f.Began.Add(f.Took)
