@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 
 	"kai/node/console"
@@ -107,14 +108,17 @@ func TestClientOperatesTheNode(t *testing.T) {
 	expect(t, "Recover", recovery, err, recovery.Cluster == cluster.Name && len(recovery.Partitions) == 0)
 	recovery, err = c.ServeWithoutBucket(ctx, cluster.Name)
 	expect(t, "ServeWithoutBucket", recovery, err, !recovery.Unconfirmed)
-	sealing, err := c.Seal(ctx, cluster.ID, console.SealQuiet)
-	expect(t, "Seal", sealing, err, sealing.State == console.SealQuiet)
-	sealing, err = c.Settle(ctx, cluster.ID)
-	expect(t, "Settle", sealing, err, sealing.State == console.SealQuiet)
-	sealing, err = c.Seal(ctx, cluster.ID, console.SealOpen)
-	expect(t, "Seal", sealing, err, sealing.State == console.SealOpen)
 
-	if err := c.Register(ctx, cluster.Name); !errors.Is(err, console.ErrRefused) {
-		t.Errorf("Register on a node without a bucket returned %v", err)
+	// The node has no bucket, so it understands these calls and refuses them.
+	refused := func(call string, err error, reason string) {
+		t.Helper()
+		if !errors.Is(err, console.ErrRefused) || !strings.Contains(err.Error(), reason) {
+			t.Errorf("%s returned %v, want a refusal that says %q", call, err, reason)
+		}
 	}
+	_, err = c.Seal(ctx, cluster.ID, console.SealQuiet)
+	refused("Seal", err, "bucket")
+	_, err = c.Settle(ctx, cluster.ID)
+	refused("Settle", err, string(console.SealQuiet))
+	refused("Register", c.Register(ctx, cluster.Name), "bucket")
 }
