@@ -53,7 +53,13 @@ func (c *cluster) awaitRecords() {
 
 // victimRows counts the victims in the table of a stopped node. With drop, it removes a tenth of them first, as a
 // compaction of an earlier release does when one of its files cannot be written.
-func (c *cluster) victimRows(n *rig.Node, drop bool) (count int) {
+func (c *cluster) victimRows(n *rig.Node, drop bool) int {
+	c.T.Helper()
+	return c.rowsWith(n, "victim-", drop)
+}
+
+// rowsWith is victimRows for the keys that contain a text.
+func (c *cluster) rowsWith(n *rig.Node, text string, drop bool) (count int) {
 	c.T.Helper()
 	table, err := kaistore.OpenBadger(kaistore.Options{
 		Dir: n.Data, Logger: slog.New(slog.DiscardHandler),
@@ -62,7 +68,7 @@ func (c *cluster) victimRows(n *rig.Node, drop bool) (count int) {
 	c.Check(err)
 	var dropped []kaistore.Row
 	err = table.Scan([]byte("r"), []byte("s"), func(key, _ []byte) error {
-		if !bytes.Contains(key, []byte("victim-")) {
+		if !bytes.Contains(key, []byte(text)) {
 			return nil
 		}
 		if drop && ring.Hash(key)%10 == 0 {

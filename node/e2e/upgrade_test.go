@@ -185,16 +185,19 @@ func upgradeAndBack(t *testing.T, commit string, nodes int, durability string) {
 	l.ledger.Verify(t, c.Live())
 }
 
-// commandOf runs a command of the given build, or of this build if bin is empty.
-func commandOf(t *testing.T, bin string, env []string, args ...string) {
+// commandOf runs a command of the given build, or of this build if bin is empty, and returns its standard output.
+func commandOf(t *testing.T, bin string, env []string, args ...string) string {
 	t.Helper()
 	bin = cmp.Or(bin, os.Getenv("KAI_E2E_BIN"))
 	cmd := exec.Command(bin, args...)
 	cmd.Env = append(rig.Foreign(os.Environ()), env...)
-	out, err := cmd.CombinedOutput()
+	var messages strings.Builder
+	cmd.Stderr = &messages
+	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s %s: %v: %s", filepath.Base(bin), strings.Join(args, " "), err, out)
+		t.Fatalf("%s %s: %v: %s%.2000s", filepath.Base(bin), strings.Join(args, " "), err, &messages, out)
 	}
+	return string(out)
 }
 
 func TestUpgradeByReplacement(t *testing.T) { upgradeByReplacement(t, rig.ReleasedBuild) }

@@ -25,6 +25,8 @@ const (
 
 	// ReleasedBuild is RELEASED in the Makefile. A test of one release's formats names that release instead.
 	ReleasedBuild = SeventhRelease
+	// ReleasedName is the version of ReleasedBuild.
+	ReleasedName = "0.7.0"
 )
 
 // ClusterVersions has the highest cluster version that each commit supports.
