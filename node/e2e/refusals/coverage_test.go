@@ -59,6 +59,7 @@ const (
 	onReload   = "it occurs only when a running node reloads the file"
 	aMistake   = "only a mistake in a program causes it"
 	onPreload  = "it holds up nothing and names no step, because peers supply the partition"
+	oldRelease = "it takes a running node of 0.5.0 or earlier, from which no rolling upgrade starts"
 )
 
 // notFollowed has the messages of startPath that need no test, with the reason.
@@ -97,6 +98,11 @@ var notFollowed = map[string]string{
 		"the seal; TestStartAfterALaterGeneration takes the same step",
 	"has already ended: restart this node": "it takes a registration that is delayed until its generation has been " +
 		"sealed and pruned; TestStartAfterALaterGeneration takes the same step",
+
+	"a peer of another release proposes":                 oldRelease,
+	"nodes of different releases cannot start with more": oldRelease,
+	"the sums of its partitions are out of date": "it takes a start of 0.4.0 or earlier on a later release's " +
+		"directory, and no downgrade leads there",
 }
 
 // TestEveryRefusalIsFollowed compares the messages in the product's source with the calls of says in this package.
