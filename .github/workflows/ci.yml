@@ -26,7 +26,7 @@ jobs:
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
-          fetch-depth: 0 # the tests build earlier releases
+          fetch-depth: 0 # the tests build the latest release
           persist-credentials: false
       - run: .github/in-debian .ci/run
 

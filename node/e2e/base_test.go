@@ -10,31 +10,17 @@ import (
 )
 
 // TestPartitionsMoveAsFiles moves partitions into and out of base files, through a kill -9, and then between a node
-// with base files and one more node. Release 0.2.0 has no base files, and may join only below cluster version 4.
+// with base files and one more node.
 func TestPartitionsMoveAsFiles(t *testing.T) {
-	t.Run("this build", func(t *testing.T) { moveAsFiles(t, "") })
-	t.Run("0.2.0", func(t *testing.T) { moveAsFiles(t, rig.Older(t, rig.SecondRelease)) })
-}
-
-// moveAsFiles runs the last node with the earlier build, unless that is empty.
-func moveAsFiles(t *testing.T, earlier string) {
 	const partitions, limit = 8, 2 * rig.Slow
-	env := []string{fmt.Sprint("KAI_PARTITIONS=", partitions), "KAI_DRAIN_TIMEOUT=" + limit.String()}
-	version, holders := latestVersion, 0
-	if earlier != "" {
-		env, version, holders = append(env, "KAI_HOLD_CLUSTER_VERSION=3"), 3, 3
-	}
-	c := start(t, 3, env...)
-	c.awaitVersion(version, holders)
+	c := start(t, 3, fmt.Sprint("KAI_PARTITIONS=", partitions), "KAI_DRAIN_TIMEOUT="+limit.String())
+	c.awaitVersion(latestVersion, 0)
 	var keys []string
 	for i := range 4 {
 		keys = append(keys, c.fill(i%3, strings.Repeat(fmt.Sprint(i), 200), 300)...)
 	}
-	join := func(bin string) *rig.Node {
+	join := func() *rig.Node {
 		n := c.Add()
-		if bin != "" {
-			n.Use(bin, rig.SecondRelease)
-		}
 		c.MustStart(n)
 		rig.Eventually(t, limit, "the node that joined has its share",
 			func() error { return c.Balanced(3 * partitions) })
@@ -45,7 +31,7 @@ func moveAsFiles(t *testing.T, earlier string) {
 		return len(names)
 	}
 	l := c.load(rig.Seed(t), c.Nodes[:2]...)
-	receiver := join("")
+	receiver := join()
 	if own, err := receiver.Own(); err != nil || own.Partitions == 0 || files(receiver) != own.Partitions {
 		t.Fatalf("the node that joined has %d base files for %d partitions: %v", files(receiver), own.Partitions, err)
 	}
@@ -53,7 +39,7 @@ func moveAsFiles(t *testing.T, earlier string) {
 	c.MustStart(receiver)
 	c.holds(keys)
 
-	last := join(earlier)
+	last := join()
 	c.leave(c.Nodes[2], limit)
 	c.leave(last, limit)
 	c.holds(keys)

@@ -22,7 +22,7 @@ func TestUpgradeBeyondLoopback(t *testing.T) {
 		return
 	}
 	token, secret := keygen(t), "KAI_CLUSTER_SECRET="+keygen(t)
-	released := rig.Older(t, rig.SeventhRelease)
+	released := rig.Released(t)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_CLUSTER_SECRET=", "KAI_ADMIN_TOKEN="+token,
 		"KAI_PEER_LISTEN=:11212", "KAI_GOSSIP_LISTEN=:11213", "KAI_BACKUP_URL=file://"+t.TempDir())
 	rig.Wire(t, c.Cluster)

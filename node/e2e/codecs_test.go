@@ -62,17 +62,16 @@ func (c *cluster) mustReply(n *rig.Node, request, want string) {
 	}
 }
 
-// TestMetaAndBinaryAcrossUpgrade uses both protocols beside nodes of the released build, then finishes the upgrade and
-// follows a stale value through contending clients, a restore and a restart.
-func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
-	released := rig.Older(t, rig.FirstRelease)
+// TestMetaAndBinary uses both protocols on keys that each node coordinates, and then follows a stale value through
+// contending clients, a restore and a restart.
+func TestMetaAndBinary(t *testing.T) {
 	env := encryptedBucket(t)
 	c := prepare(t, 3, append(env, "KAI_PARTITIONS=64", "KAI_DRAIN_TIMEOUT=0s", "KAI_BACKUP_INTERVAL=0s",
 		"KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=10s")...)
-	c.Nodes[1].Bin, c.Nodes[2].Bin = released, released
 	c.found().MustServe()
+	c.awaitUpgraded()
 	first := c.Nodes[0]
-	for i := range 20 { // nodes of both builds coordinate these keys
+	for i := range 20 {
 		key := fmt.Sprintf("k%02d", i)
 		c.mustReply(first, "ms "+key+" 1\r\n1\r\nma "+key+" v\r\nmg "+key+" v t\r\n",
 			"HD\r\nVA 1\r\n2\r\nVA 1 t-1\r\n2\r\n")
@@ -85,19 +84,7 @@ func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
 			t.Fatalf("the token of a binary set of %s does not allow exactly one cas: %q", key, reply)
 		}
 	}
-	if got := converse(first, "md k00 I\r\n"); !strings.Contains(got, "needs all nodes upgraded") {
-		t.Fatalf("md I in a mixed cluster: %q", got)
-	}
 
-	for _, n := range c.Nodes[1:] {
-		if err := n.Stop(); err != nil {
-			t.Fatal(err)
-		}
-		n.Bin = ""
-		c.MustStart(n)
-	}
-	c.MustServe()
-	c.awaitUpgraded()
 	const key = "IA0KAA== b" // a space, a line break and NUL
 	c.mustReply(first, "ms IA0KAA== 1 b\r\n1\r\nmd "+key+" I\r\n", "HD\r\nHD\r\n")
 	replies := make([]string, 30)

@@ -112,10 +112,10 @@ func (c *cluster) awaitEvent(n *rig.Node, kind string) {
 func TestDoctorDuringAnUpgrade(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=16")
 	old := c.Nodes[2]
-	old.Bin = rig.Older(t, rig.FirstRelease)
+	old.Bin = rig.Released(t)
 	c.found()
 	for _, n := range []*rig.Node{c.Nodes[0], old} {
-		c.awaitDoctor(n, 0, console.Healthy, "not_checked")
+		c.awaitDoctor(n, 0, console.Healthy, "mixed_versions")
 	}
 	c.Nodes[0].Kill()
 	c.awaitDoctor(old, 1, console.Degraded)

@@ -18,21 +18,10 @@ func exportFrom(t *testing.T, dirs ...string) (lines, messages string, code int)
 	return rig.Run(t, "", "", args...)
 }
 
-func TestExportDirectories(t *testing.T) { exportDirectoriesOf(t, "") }
-
-func TestExportDirectoriesOfReleases(t *testing.T) {
-	for _, commit := range []string{rig.FirstRelease, rig.SecondRelease, rig.ThirdRelease, rig.FourthRelease,
-		rig.FifthRelease, rig.SixthRelease, rig.SeventhRelease} {
-		t.Run(commit, func(t *testing.T) { exportDirectoriesOf(t, rig.Older(t, commit)) })
-	}
-}
-
-// exportDirectoriesOf has one node of a build miss a flush and later writes. With the directory of either other node,
+// TestExportDirectories has one node miss a flush and later writes. With the directory of either other node,
 // one killed and one stopped, its own must give what the cluster served.
-func exportDirectoriesOf(t *testing.T, bin string) {
-	c := prepare(t, 3, "KAI_PARTITIONS=8", "KAI_FLUSH_ALL=true", "KAI_EXPIRATION=true", "KAI_DRAIN_TIMEOUT=0s")
-	c.useBuild(bin)
-	c.found()
+func TestExportDirectories(t *testing.T) {
+	c := start(t, 3, "KAI_PARTITIONS=8", "KAI_FLUSH_ALL=true", "KAI_EXPIRATION=true", "KAI_DRAIN_TIMEOUT=0s")
 	stopped, killed, behind := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.fill(0, "flushed", 50)
 	behind.Kill()

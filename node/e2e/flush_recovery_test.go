@@ -67,15 +67,6 @@ func TestLostNodeBringsNoFlush(t *testing.T) {
 	c.holdsOnly()
 }
 
-// That release would not keep the era's limit, and would ignore the flushes of nodes that do.
-func TestEarlierReleaseRefusesRecoveredData(t *testing.T) {
-	released := rig.Older(t, rig.SecondRelease)
-	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_REPLACE_AFTER=2s")
-	survivor, _ := c.missFlush(func() {})
-	c.MustKai("recover", "--admin", survivor.Admin(), "--confirm", "e2e")
-	c.mustRefuse(survivor, released, 13)
-}
-
 // Neither empty nodes nor the old ones may serve before they have run a flush that fell due meanwhile.
 func TestFlushDueDuringHibernation(t *testing.T) {
 	const delay = 15

@@ -80,15 +80,15 @@ func (g *testGroup) eachKey(verb string) {
 	}
 }
 
-// TestGroupKeepsReleasedUserData changes only the image of a group that the module of 0.5.0 has created.
+// TestGroupKeepsReleasedUserData changes only the image of a group that the released module has created.
 func TestGroupKeepsReleasedUserData(t *testing.T) {
-	released := rig.Older(t, rig.FifthRelease)
+	released := rig.Released(t)
 	g := newTestGroup(t)
-	g.use(released, rig.FifthRelease, nil)
+	g.use(released, rig.ReleasedBuild, nil)
 	g.must(g.Scale(g.ctx, 3))
 	g.eachKey("set")
 
-	g.use(os.Getenv("KAI_E2E_BIN"), rig.FifthRelease, nil)
+	g.use(os.Getenv("KAI_E2E_BIN"), rig.ReleasedBuild, nil)
 	g.must(g.Refresh(g.ctx))
 	g.eachKey("get")
 	for _, size := range []int{3, 1} { // the script has a rule of its own for fewer nodes than replicas

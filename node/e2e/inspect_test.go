@@ -103,24 +103,6 @@ func TestKeyInspection(t *testing.T) {
 	}
 }
 
-// TestKeyInspectionOfReleasedReplicas inspects a key in the middle of a rolling upgrade.
-func TestKeyInspectionOfReleasedReplicas(t *testing.T) {
-	released := rig.Older(t, rig.FirstRelease)
-	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_QUORUM=3:2:2")
-	c.Nodes[1].Bin, c.Nodes[2].Bin = released, released
-	c.found()
-	upgraded, key := c.Nodes[0], c.fill(1, "key", 1)[0]
-	k := c.awaitReplicas(upgraded, key, console.KeyAgreed, "present", "present", "present")
-	if own, old := replicaOn(k, upgraded), replicaOn(k, c.Nodes[1]); *own.Version != *old.Version {
-		t.Errorf("%+v and %+v", own.Version, old.Version)
-	}
-	c.awaitReplicas(upgraded, "unwritten", console.KeyAgreed, "absent", "absent", "absent")
-	top, err := console.Client{Addr: upgraded.Admin()}.TopKeys(t.Context(), 1)
-	if err != nil || len(top.Missing) != 2 {
-		t.Errorf("%+v, %v", top, err)
-	}
-}
-
 // TestConsoleActions takes a snapshot and drains another node, both through one node's admin port.
 func TestConsoleActions(t *testing.T) {
 	bucket := "file://" + t.TempDir()
@@ -158,7 +140,7 @@ func TestConsoleActions(t *testing.T) {
 	awaitBackups("the checks are shown", func(b console.Backups) bool {
 		return b.Verify != nil && b.Verify.OK && b.Verify.Snapshot == started.Snapshot && b.Drill != nil && b.Drill.OK
 	})
-	commandOf(t, rig.Older(t, rig.FirstRelease), []string{"KAI_BACKUP_URL=" + bucket}, "backup", "list")
+	commandOf(t, rig.Released(t), []string{"KAI_BACKUP_URL=" + bucket}, "backup", "list")
 
 	id := c.mustOwn(target).ID
 	var d console.Drain

@@ -29,7 +29,7 @@ func TestKubernetesArgo(t *testing.T) {
 		k.mustBeCurrent()
 	}
 
-	mustSync("image=kai-try:0.3.0,hookImage=kai-try:1,replicas=4")
+	mustSync("image=kai-try:released,hookImage=kai-try:1,replicas=4")
 	before := k.settle("the first sync has installed a cluster")
 	l := k.load()
 

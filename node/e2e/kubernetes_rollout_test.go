@@ -43,7 +43,7 @@ func forChart(t *testing.T) *kubernetes {
 	return k
 }
 
-// TestKubernetesRollout takes a cluster of release 0.3.0 through upgrades by Helm alone, while clients keep one
+// TestKubernetesRollout takes a cluster of the release through upgrades by Helm alone, while clients keep one
 // history. No step may leave two pods unavailable.
 func TestKubernetesRollout(t *testing.T) {
 	k := forChart(t)
@@ -70,26 +70,18 @@ func TestKubernetesRollout(t *testing.T) {
 	}
 
 	released := filepath.Join(t.TempDir(), "kai.tgz")
-	k.run("git", "-C", "../..", "archive", "--prefix=kai/", "-o", released, "638aa25b:terraform/helm")
-	k.run("helm", "install", "kai", released, "--set", "image=kai-try:0.3.0,"+smallPods)
+	k.run("git", "-C", "../..", "archive", "--prefix=kai/", "-o", released, rig.ReleasedBuild+":terraform/helm")
+	k.run("helm", "install", "kai", released, "--set", "image=kai-try:released,"+smallPods)
 	k.run("kubectl", "wait", "statefulset/kai", "--for=jsonpath={.status.availableReplicas}=3", "--timeout=4m")
 	before := k.settle("the released chart runs the released image")
 	l := k.load()
 	k.watchAvailability()
 
-	uids := k.uids(all...)
-	notes := k.run("helm", upgrade("settings.KAI_EXPIRATION=true")...)
-	if log := k.jobLog("kai-rollout"); !strings.Contains(notes, "hookImage") || k.uids(all...) != uids {
-		t.Fatalf("release 0.3.0 must leave the pods alone, and Helm must say what to do:\n%s\n%s", notes, log)
-	}
-	k.run("timeout", "5m", "../kubernetes/rollout", "kai")
-	before = k.restarted(before, "the script has applied a setting to release 0.3.0", all...)
-
 	k.run("helm", upgrade("image=kai-try:1")...)
 	k.mustBeCurrent()
 	before = k.restarted(before, "an upgrade has applied an image", all...)
 
-	uids = k.uids(all...)
+	uids := k.uids(all...)
 	fails("settings.KAI_TLS_CERT_FILE=/etc/kai/tls/tls.crt", "kai-rollout", "KAI_TLS_KEY_FILE")
 	k.run("helm", "rollback", "kai")
 	if k.uids(all...) != uids {

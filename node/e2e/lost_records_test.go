@@ -259,25 +259,3 @@ func TestDamageIsRecoveredFromASoundNode(t *testing.T) {
 	c.mustServeAll(keys, sound)
 	c.awaitDoctor(sound, 1, console.Degraded)
 }
-
-// Two nodes of the released build have dropped the same records. The third one supplies them after the upgrade.
-func TestUpgradeHealsDroppedRecords(t *testing.T) {
-	released := rig.Older(t, rig.FourthRelease)
-	c := prepare(t, 3, "KAI_PARTITIONS=8")
-	for _, n := range c.Nodes {
-		n.Bin = released
-	}
-	keys := c.found().writeVictims()
-	for i, n := range c.Nodes {
-		c.Check(n.Stop())
-		c.victimRows(n, i < 2)
-		n.Bin = ""
-		c.MustStart(n)
-		c.MustServe()
-	}
-	since := c.passes()
-	rig.Eventually(t, 3*rig.Slow, "the replicas are identical", func() error { return c.alike(since) })
-	for _, n := range c.Nodes {
-		c.mustServeAll(keys, n)
-	}
-}

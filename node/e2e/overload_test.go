@@ -191,10 +191,10 @@ func TestFloodThroughTableStall(t *testing.T) {
 	}
 }
 
-// TestFloodWithReleasedPeer has a node of the first release on the other end of bulk connections.
+// TestFloodWithReleasedPeer has a node of the release on the other end of bulk connections.
 func TestFloodWithReleasedPeer(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=64")
-	c.Nodes[2].Bin = rig.Older(t, rig.FirstRelease)
+	c.Nodes[2].Bin = rig.Released(t)
 	c.found().awaitLinks()
 	f := flood{"huge", 2, 1_000_000}
 	if err := errors.Join(f.set(c.Nodes[:2]), f.get(c.Nodes)); err != nil {

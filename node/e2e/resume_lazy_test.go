@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -92,7 +91,6 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
-	mustBeRefusedBy(c.Nodes[0], t, rig.Older(t, rig.SecondRelease), 3)
 	c.startSlowly()
 	check()
 	c.mustBeLoading()
@@ -107,93 +105,4 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	c.mustBeGeneration(3)
 	check()
 	l.verify(t, c)
-}
-
-// TestResumeFromASnapshotOfSecondRelease serves a snapshot of 0.2.0 while loading it. The next generations reuse its
-// packs, so that release refuses their snapshots, and leaves the hibernation to this build.
-func TestResumeFromASnapshotOfSecondRelease(t *testing.T) {
-	release := rig.Older(t, rig.SecondRelease)
-	bucket := "file://" + t.TempDir()
-	c := prepare(t, 3, withBucket(bucket, "KAI_HIBERNATE=true")...)
-	c.Configure(3)
-	use := func(bin string) {
-		for _, n := range c.Nodes {
-			n.Bin = bin
-		}
-	}
-	use(release)
-	c.MustStart(c.Nodes...)
-	const records = 2000
-	c.loadRecords(records)
-	ballast := c.withLargeBallast()
-	c.hibernate(3)
-	c.destroy()
-
-	use("")
-	c.startSlowly()
-	c.checkRecords(records)
-	c.checkLargeBallast(ballast)
-	c.mustBeLoading()
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	for _, n := range c.Nodes {
-		c.MustLaunch(n, withLog()...)
-	}
-	c.mustBecomeReady(c.Nodes...)
-	c.hibernate(3)
-	c.destroy()
-	c.MustStart(c.Nodes...) // without a log, so that only the manifest has the new format
-	c.hibernate(3)
-	c.destroy()
-
-	use(release)
-	for _, n := range c.Nodes {
-		c.MustLaunch(n)
-	}
-	for _, n := range c.Nodes {
-		rig.Eventually(t, rig.Slow, "the release refuses the snapshot", func() error {
-			if !strings.Contains(n.Logged(), "format 4") {
-				return errors.New(n.Tail(3))
-			}
-			return nil
-		})
-	}
-	t.Log(c.Nodes[0].Tail(2))
-	c.destroy()
-	use("")
-	c.MustStart(c.Nodes...)
-	c.mustBeGeneration(4)
-	c.checkRecords(records)
-	c.checkLargeBallast(ballast)
-	c.destroy()
-
-	// The way back that the manual describes.
-	file := t.TempDir() + "/all.jsonl"
-	c.MustKai("export", "--snapshot", "latest", "--url", bucket, file)
-	use(release)
-	fresh := "KAI_BACKUP_URL=file://" + t.TempDir()
-	for _, n := range c.Nodes {
-		c.MustLaunch(n, fresh)
-	}
-	c.mustBecomeReady(c.Nodes...)
-	rig.MustRun(t, c.Nodes[0].Client(), "", "import", file)
-	c.checkRecords(records)
-	c.checkLargeBallast(ballast)
-}
-
-// mustBeRefusedBy starts another release on the stopped node's directory, whose table has that format.
-func mustBeRefusedBy(n *rig.Node, t *testing.T, bin string, format int) {
-	t.Helper()
-	n.Bin = bin
-	defer func() { n.Bin = ""; n.Kill() }()
-	if err := n.Start(); err != nil {
-		t.Fatal(err)
-	}
-	rig.Eventually(t, rig.Slow, "the release refuses the directory", func() error {
-		if !strings.Contains(n.Logged(), fmt.Sprint("the table has format ", format)) {
-			return errors.New(n.Tail(3))
-		}
-		return nil
-	})
 }

@@ -162,9 +162,9 @@ func TestOldDisksResumeDuringALoad(t *testing.T) {
 	c.holds(keys)
 }
 
-// TestResumeWithAnOlderRelease resumes on empty nodes of which one knows no provisional clusters.
-func TestResumeWithAnOlderRelease(t *testing.T) {
-	earlier := rig.Older(t, rig.SecondRelease)
+// TestResumeWithAReleasedNode resumes a cluster of the release on empty nodes of both builds.
+func TestResumeWithAReleasedNode(t *testing.T) {
+	earlier := rig.Released(t)
 	c := prepare(t, 3, withBucket("file://"+t.TempDir(), "KAI_HIBERNATE=true")...)
 	for _, n := range c.Nodes {
 		n.Bin = earlier

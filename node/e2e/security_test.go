@@ -100,7 +100,7 @@ func logIn(ca securetest.CA, password string) rig.Greeting {
 // TestProtectRunningCluster takes a cluster of the released build to protection on every port and then rotates its
 // secret, by rolling restarts under load. Nodes that are not being restarted serve every request.
 func TestProtectRunningCluster(t *testing.T) {
-	released := rig.Older(t, rig.FirstRelease)
+	released := rig.Released(t)
 	c := prepare(t, 3, "KAI_PARTITIONS=64")
 	for _, n := range c.Nodes {
 		n.Bin = released

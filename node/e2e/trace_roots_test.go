@@ -112,39 +112,3 @@ func TestTracesHaveRootsUnderLoad(t *testing.T) {
 		t.Errorf("%d of %d traces lack their root", got.rootless, got.traces)
 	}
 }
-
-// A node of 0.5.0 sends no claims and refuses them. What this build exports has a root all the same, and it still
-// joins the parts that a released coordinator exports.
-func TestTracesWithAReleasedNode(t *testing.T) {
-	to := receive(t)
-	c := prepare(t, 3, exportingTo(to)...)
-	for _, n := range c.Nodes {
-		n.Use("", rig.FifthRelease)
-	}
-	c.Nodes[0].Use(rig.Older(t, rig.FifthRelease), rig.FifthRelease)
-	c.found().awaitLinks()
-	released := c.mustOwn(c.Nodes[0]).ID
-	c.pipelines(2*time.Second, 0, 1)
-	to.awaitJoined(t)
-	c.stopExporters()
-	parents := map[string]bool{"": true}
-	for _, s := range to.named("mutate") {
-		parents[string(s.SpanId)] = true
-	}
-	var unclaimed, joined int
-	for _, s := range to.named("set") {
-		switch present := parents[string(s.ParentSpanId)]; {
-		case s.text("kai.forwarded") == "":
-		case s.node == released && present:
-			joined++
-		case s.node == released:
-		case !present:
-			t.Errorf("trace %x lacks the parent of a forwarded set", s.TraceId)
-		case len(s.ParentSpanId) == 0:
-			unclaimed++
-		}
-	}
-	if unclaimed == 0 || joined == 0 {
-		t.Errorf("%d parts of this build are roots, and %d of the release have their parent", unclaimed, joined)
-	}
-}

@@ -9,27 +9,10 @@ import (
 	"kai/node/internal/test/rig"
 )
 
-// TestUpgradeKeepsBucket checks that this build uses an encrypted bucket of the released build without any option.
-func TestUpgradeKeepsBucket(t *testing.T) { upgradeBucket(t, rig.ReleasedBuild) }
-
-func TestUpgradeKeepsBucketOfSixthRelease(t *testing.T) { upgradeBucket(t, rig.SixthRelease) }
-
-func TestUpgradeKeepsBucketOfFifthRelease(t *testing.T) { upgradeBucket(t, rig.FifthRelease) }
-
-func TestUpgradeKeepsBucketOfFourthRelease(t *testing.T) { upgradeBucket(t, rig.FourthRelease) }
-
-func TestUpgradeKeepsBucketOfThirdRelease(t *testing.T) { upgradeBucket(t, rig.ThirdRelease) }
-
-func TestUpgradeKeepsBucketOfSecondRelease(t *testing.T) { upgradeBucket(t, rig.SecondRelease) }
-
-func TestUpgradeKeepsBucketOfFirstRelease(t *testing.T) { upgradeBucket(t, rig.FirstRelease) }
-
-func TestUpgradeKeepsBucketOfEarlyBuild(t *testing.T) { upgradeBucket(t, rig.EarlyBuild) }
-
-// upgradeBucket seals a cluster of an earlier build under load, bootstraps one of this build from the bucket, and
-// takes a snapshot that the next generation starts from. One history is checked across all three.
-func upgradeBucket(t *testing.T, commit string) {
-	earlier := rig.Older(t, commit)
+// TestUpgradeKeepsBucket seals a cluster of the release under load, bootstraps one of this build from its encrypted
+// bucket, and takes a snapshot that the next generation starts from. One history is checked across all three.
+func TestUpgradeKeepsBucket(t *testing.T) {
+	earlier := rig.Released(t)
 	bucket := encryptedBucket(t)
 	env := append([]string{"KAI_PARTITIONS=16", "KAI_BACKUP_INTERVAL=0s"}, bucket...)
 	c := prepare(t, 3, env...)

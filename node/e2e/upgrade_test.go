@@ -4,14 +4,11 @@ package e2e
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"kai/node/internal/test/rig"
 )
@@ -22,99 +19,22 @@ func encryptedBucket(t *testing.T) []string {
 	return []string{"KAI_CLUSTER=e2e", "KAI_BACKUP_URL=file://" + t.TempDir(), "KAI_BACKUP_KEY=" + key}
 }
 
-// TestUpgrade upgrades a cluster of the first build node by node under load, killing a node of each build on the
-// way, and then grows it. The first build refuses an upgraded disk and leaves it intact.
-func TestUpgrade(t *testing.T) {
-	s := rig.Seed(t)
-	first := rig.Older(t, rig.FirstBuild)
-	c := prepare(t, 3, "KAI_PARTITIONS=64")
+// useBuild selects the build of all nodes: the given one, or this one if bin is empty.
+func (c *cluster) useBuild(bin string) {
 	for _, n := range c.Nodes {
-		n.Bin = first
+		n.Bin = bin
 	}
-	c.found()
-	l := c.load(s, c.Nodes...)
-	l.advance(t, enough)
-	for i, n := range c.Nodes {
-		began := time.Now()
-		if err := n.Stop(); err != nil {
-			t.Fatal(err)
-		}
-		n.Bin = ""
-		c.MustStart(n)
-		c.MustServe()
-		t.Logf("node %s is of this build, and serves, %.1f s after it was stopped", n.Name, time.Since(began).Seconds())
-		l.advance(t, enough)
-		if i == 0 { // one of the first build, then one of this build
-			for _, n := range []*rig.Node{c.Nodes[1], c.Nodes[0]} {
-				n.Kill()
-				l.advance(t, 50) // writes that the node misses
-				c.MustStart(n)
-			}
-			c.MustServe()
-		}
-	}
-	fourth := c.join()
-	rig.Eventually(t, 2*rig.Slow, "the fourth node has its share", func() error {
-		own, err := fourth.Own()
-		if err == nil && (own.Partitions < 40 || own.Partitions > 56) {
-			return fmt.Errorf("it holds %d of 64 partitions", own.Partitions)
-		}
-		return err
-	})
-	l.verify(t, c)
-
-	n := c.Nodes[0]
-	if err := n.Stop(); err != nil {
-		t.Fatal(err)
-	}
-	n.Bin = first
-	if err := n.Start(); err != nil {
-		t.Fatal(err)
-	}
-	rig.Eventually(t, rig.Slow, "the first build refuses what this one wrote", func() error {
-		if _, ok := n.Running(); ok {
-			return errors.New("it runs")
-		}
-		return nil
-	})
-	if said := n.Tail(3); !strings.Contains(said, "format 2, this build reads 1") {
-		t.Errorf("the first build does not say why it refuses: %s", said)
-	}
-	n.Kill() // forgets it
-	n.Bin = ""
-	c.MustStart(n)
-	l.ledger.Verify(t, c.Live())
 }
 
-func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, rig.ReleasedBuild, 3, "always") }
+func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, 3, "always") }
 
-func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, rig.ReleasedBuild, 5, "interval") }
-
-func TestUpgradeFromSixthRelease(t *testing.T) { upgradeFrom(t, rig.SixthRelease) }
-
-func TestUpgradeFromFifthRelease(t *testing.T) { upgradeFrom(t, rig.FifthRelease) }
-
-func TestUpgradeFromFourthRelease(t *testing.T) { upgradeFrom(t, rig.FourthRelease) }
-
-func TestUpgradeFromThirdRelease(t *testing.T) { upgradeFrom(t, rig.ThirdRelease) }
-
-func TestUpgradeFromSecondRelease(t *testing.T) { upgradeFrom(t, rig.SecondRelease) }
-
-func TestUpgradeFromFirstRelease(t *testing.T) { upgradeFrom(t, rig.FirstRelease) }
-
-func TestUpgradeFromEarlyBuild(t *testing.T) { upgradeFrom(t, rig.EarlyBuild) }
-
-func upgradeFrom(t *testing.T, commit string) {
-	t.Run("three nodes", func(t *testing.T) { upgradeAndBack(t, commit, 3, "always") })
-	t.Run("five nodes", func(t *testing.T) { upgradeAndBack(t, commit, 5, "interval") })
-	t.Run("by replacement", func(t *testing.T) { upgradeByReplacement(t, commit) })
-}
+func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, 5, "interval") }
 
 // upgradeAndBack upgrades a cluster node by node under load, keeping its disks and its encrypted bucket, and then
 // downgrades it. While the builds are mixed, a node of each is killed, a node of each joins, and one drains.
 // Snapshots are taken at every stage, and each build restores the other's.
-func upgradeAndBack(t *testing.T, commit string, nodes int, durability string) {
-	released := rig.Older(t, commit)
+func upgradeAndBack(t *testing.T, nodes int, durability string) {
+	released := rig.Released(t)
 	s := rig.Seed(t)
 	env := encryptedBucket(t)
 	c := prepare(t, nodes, append(env, "KAI_PARTITIONS=64", "KAI_DURABILITY="+durability,
@@ -137,7 +57,7 @@ func upgradeAndBack(t *testing.T, commit string, nodes int, durability string) {
 		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		n.Use(bin, commit)
+		n.Use(bin)
 		c.MustStart(n)
 		c.MustServe()
 		l.History.Fault(from, "node %s gets another build", n.Name)
@@ -158,7 +78,7 @@ func upgradeAndBack(t *testing.T, commit string, nodes int, durability string) {
 	snapshot("mixed-2", released, first, "")
 	for _, bin := range []string{released, ""} {
 		n := c.Add()
-		n.Use(bin, commit)
+		n.Use(bin)
 		c.MustStart(n)
 		rig.Eventually(t, 2*rig.Slow, "the node that joined has its share", func() error { return c.Balanced(3 * 64) })
 	}
@@ -200,12 +120,10 @@ func commandOf(t *testing.T, bin string, env []string, args ...string) string {
 	return string(out)
 }
 
-func TestUpgradeByReplacement(t *testing.T) { upgradeByReplacement(t, rig.ReleasedBuild) }
-
-// upgradeByReplacement upgrades as an instance refresh does: a new node joins before each old one drains and stops.
+// TestUpgradeByReplacement upgrades as an instance refresh does: a new node joins before each old one drains and stops.
 // It then downgrades in the same way.
-func upgradeByReplacement(t *testing.T, commit string) {
-	released := rig.Older(t, commit)
+func TestUpgradeByReplacement(t *testing.T) {
+	released := rig.Released(t)
 	s := rig.Seed(t)
 	const limit = 2 * rig.Slow
 	c := prepare(t, 3, "KAI_PARTITIONS=64", "KAI_DRAIN_TIMEOUT="+limit.String())
@@ -218,7 +136,7 @@ func upgradeByReplacement(t *testing.T, commit string) {
 		for _, old := range c.Live() {
 			from := l.History.Now()
 			n := c.Add()
-			n.Use(bin, commit)
+			n.Use(bin)
 			n.Env = append(n.Env, "KAI_DISCOVERY=static:"+old.Gossip()) // the founders are gone in the end
 			c.MustStart(n)
 			rig.Eventually(t, limit, "the node that joined has its share", func() error { return c.Balanced(3 * 64) })

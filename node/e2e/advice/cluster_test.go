@@ -37,14 +37,6 @@ const smallMemory = "KAI_MEMORY_LIMIT=256MiB"
 // scheduled is for continuous backup, which needs scheduled snapshots.
 const scheduled = "KAI_BACKUP_INTERVAL=1h"
 
-// useFirstRelease makes nodes run release 0.1.0, which has no memory limit.
-func useFirstRelease(t *testing.T, nodes ...*rig.Node) {
-	for _, n := range nodes {
-		n.Bin = rig.Older(t, rig.FirstRelease)
-		n.Env = slices.DeleteFunc(n.Env, func(setting string) bool { return setting == smallMemory })
-	}
-}
-
 // prepare makes a cluster that is not started. A test cannot pass while it has advice that it has not seen resolved.
 func prepare(t *testing.T, nodes int, env ...string) *cluster {
 	t.Helper()

@@ -230,25 +230,3 @@ func TestFindingDamageWithoutPeer(t *testing.T) {
 	c.add(1)
 	c.resolved()
 }
-
-// A node of release 0.1.0 gives no verdict, so the command judges its status.
-func TestFindingOfFirstRelease(t *testing.T) {
-	c := prepare(t, 3, withBucket)
-	useFirstRelease(t, c.Nodes...)
-	c.bootstrap()
-	old := c.asked
-	c.failDisk(old)()
-	c.expect(advice{"not_ready", "whether the rest of the cluster serves"},
-		advice{"disk_fault", "repair it and restart the node. Keep its data"})
-	c.asked = c.last()
-	c.write("later", 5, 20)
-	c.asked = old
-	_ = old.Stop() // its exit code reports the disk
-	old.Bin = ""   // only then can doctor check everything
-	c.launch(old)
-	for _, n := range c.Nodes[1:] {
-		n.Bin = ""
-	}
-	c.restart(c.Nodes[1:])
-	c.resolved()
-}

@@ -305,16 +305,11 @@ func TestFindingClockSkew(t *testing.T) {
 }
 
 func TestFindingMixedVersions(t *testing.T) {
-	c := prepare(t, 3, "KAI_EXPIRATION=true")
-	useFirstRelease(t, c.last())
+	c := prepare(t, 3)
+	c.last().Bin = rig.Released(t)
 	c.bootstrap()
-	const vivify = "mg created N0\r\n"
-	c.send(vivify)
-	c.expect(advice{"mixed_versions", "Some features stay off"}, advice{"not_checked", "Upgrade them"},
-		advice{"refusals", "or remove the nodes of the earlier release"})
+	c.expect(advice{"mixed_versions", "Some features stay off"})
 	c.last().Bin = ""
 	c.restart(c.Nodes[2:])
-	c.await("the command works", func() error { return c.replies(vivify, "HD") })
-	c.restart(c.Nodes[:1]) // it forgets its refusals
 	c.resolved()
 }

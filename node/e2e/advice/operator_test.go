@@ -78,7 +78,7 @@ func (c *cluster) doctor() (h console.Health, err error) {
 }
 
 // awaitHealth waits until the verdict satisfies ok. It polls the route that kai doctor reads, which is far cheaper than
-// the command, and then runs the command. Release 0.1.0 lacks that route.
+// the command, and then runs the command.
 func (c *cluster) awaitHealth(what string, ok func(console.Health) error) {
 	c.T.Helper()
 	environ := map[string]string{}
@@ -89,15 +89,13 @@ func (c *cluster) awaitHealth(what string, ok func(console.Health) error) {
 	client, err := adminclient.New("", environ, false)
 	c.Check(err)
 	c.await(what, func() error {
-		if !strings.HasSuffix(c.asked.Bin, rig.FirstRelease) {
-			ctx, cancel := context.WithTimeout(c.T.Context(), rig.Slow/2)
-			defer cancel()
-			h, err := client.Health(ctx)
-			if err = cmp.Or(err, ok(h)); err != nil {
-				return err
-			}
+		ctx, cancel := context.WithTimeout(c.T.Context(), rig.Slow/2)
+		defer cancel()
+		h, err := client.Health(ctx)
+		if err = cmp.Or(err, ok(h)); err != nil {
+			return err
 		}
-		h, err := c.doctor()
+		h, err = c.doctor()
 		return cmp.Or(err, ok(h))
 	})
 }

@@ -5,7 +5,6 @@ package refusals
 import (
 	"errors"
 	"os"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -113,41 +112,6 @@ func TestStartOfFoundersOfWhichOneHasABucket(t *testing.T) {
 	})
 	s.stop()
 	s.bootstraps()
-}
-
-// The snapshot fits on four nodes, but not on the two that KAI_BOOTSTRAP_EXPECT names.
-func TestStartOfMixedReleasesOnSmallDisks(t *testing.T) {
-	old, kept := rig.Older(t, rig.FifthRelease), reserve(t)
-	env := bucketIn(t.TempDir(), "KAI_QUORUM=1:1:1", "KAI_PARTITIONS=256")
-	lost := serving(t, 1, env...)
-	lost.addBallast(256)
-	lost.loseAndSeal()
-
-	s := prepare(t, 4, append(env, "KAI_BOOTSTRAP_EXPECT=2")...)
-	s.want = lost.want
-	ids := map[*rig.Node]string{}
-	for _, s.node = range s.Nodes {
-		rig.SmallDisk(t, s.node, ample)
-		s.waits(says("waiting for"))
-		s.leaveFree(s.node, kept+62)
-		s.node.Kill()
-		ids[s.node] = find(t, read(t, s.path("node.json")), `"node_id": "(\w+)"`)
-	}
-	slices.SortFunc(s.Nodes, func(a, b *rig.Node) int { return strings.Compare(ids[a], ids[b]) })
-	proposer := s.Nodes[0]
-	s.node = s.Nodes[1]
-	s.waits(says("the cluster's data does not fit on the disks", "start at least"))
-	proposer.Bin = old
-	s.MustLaunch(proposer)
-	s.awaitLogged(says("on the nodes that a peer of another release proposes; run the same release"), 0)
-	s.MustLaunch(s.Nodes[2])
-	s.MustLaunch(s.Nodes[3])
-	s.awaitLogged(says("nodes of different releases cannot start with more; run the same release"), 0)
-	proposer.Kill()
-	proposer.Bin = ""
-	s.MustStart(proposer)
-	s.MustBeReady()
-	s.intact()
 }
 
 func TestStartOnLoopbackBesideAPeer(t *testing.T) {

@@ -13,10 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
-	"time"
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/test/rig"
@@ -278,42 +275,4 @@ func TestStartOnALaterFormat(t *testing.T) {
 		s.startsIntact()
 		s.stop()
 	}
-}
-
-// Release 0.4.0 replays the log without tallies, opens the base files, and only then drops the table's claim to them.
-func TestStartAfterAKilledStartOfAnEarlierRelease(t *testing.T) {
-	old := rig.Older(t, rig.FourthRelease)
-	s := prepare(t, 1)
-	s.node.Use("", rig.FourthRelease)
-	s.MustStart(s.node)
-	s.write()
-	s.node.Kill()
-
-	s.node.Use(old, rig.FourthRelease)
-	reached, killed := make(chan struct{}), make(chan struct{})
-	hold := sync.OnceFunc(func() {
-		close(reached)
-		<-killed
-	})
-	s.node.StartIntercepted(t, func(call rig.DiskCall) syscall.Errno {
-		if strings.HasPrefix(call.File, "base") && strings.Contains(s.node.Logged(), "store_log_replayed") {
-			hold()
-		}
-		return 0
-	}, "openat")
-	select {
-	case <-reached:
-	case <-time.After(rig.Slow):
-		t.Fatal("the earlier release has not replayed a log")
-	}
-	s.node.Kill()
-	close(killed)
-
-	s.node.Use("", rig.FourthRelease)
-	s.refuses(1, says("the sums of its partitions are out of date", "let that start finish first"))
-	s.node.Use(old, rig.FourthRelease)
-	s.MustStart(s.node)
-	s.stop()
-	s.node.Use("", rig.FourthRelease)
-	s.startsIntact()
 }

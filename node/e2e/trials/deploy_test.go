@@ -66,7 +66,7 @@ func (tr *trial) deploy(t *testing.T) {
 	tr.set("KAI_AUTH_FILE="+filepath.Join(tr.Dir, "users"), fmt.Sprint("KAI_BOOTSTRAP_EXPECT=", size))
 	for word, setting := range map[string]string{
 		"secret": "KAI_CLUSTER_SECRET=" + newSecret(), "key": "KAI_BACKUP_KEY=" + newSecret(),
-		"hold-version": fmt.Sprint("KAI_HOLD_CLUSTER_VERSION=", rig.ClusterVersions[rig.ReleasedBuild]),
+		"hold-version": fmt.Sprint("KAI_HOLD_CLUSTER_VERSION=", rig.ReleasedVersion),
 	} {
 		if tr.plan.has(word) {
 			tr.set(setting)
@@ -104,7 +104,7 @@ func (tr *trial) newMember(n *rig.Node, index int) *member {
 	tr.mountDisk(n)
 	m := &member{Node: n, namespace: &rig.Node{IP: n.IP, Wrap: n.Wrap}, binary: os.Getenv("KAI_E2E_BIN")}
 	if tr.plan.has("upgrade") {
-		m.binary = rig.Older(t, rig.ReleasedBuild)
+		m.binary = rig.Released(t)
 	}
 	if tr.plan.has("zones") {
 		m.own = []string{fmt.Sprint("KAI_ZONE=zone-", index%3), fmt.Sprint("KAI_WEIGHT=", 1+index%2)}

@@ -5,7 +5,6 @@ package trials
 import (
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -53,13 +52,11 @@ func (tr *trial) closeGroup() {
 	}
 }
 
-// applyTemplate renders the user data with the current settings. A binary that lacks kai settled gets that of 0.5.0.
+// applyTemplate renders the user data with the current settings.
 func (tr *trial) applyTemplate(binary string) {
-	help, err := exec.Command(binary, "--help").Output()
-	tr.must(err)
 	commit := ""
-	if tr.plan.has("old-user-data") || !strings.Contains(string(help), " settled ") {
-		commit = rig.FifthRelease
+	if tr.plan.has("old-user-data") {
+		commit = rig.ReleasedBuild
 	}
 	g, settings := tr.group, tr.settingsFor(binary)
 	byName := map[string]string{"KAI_BACKUP_CONTINUOUS": ""} // unless the plan has it
