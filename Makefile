@@ -192,7 +192,7 @@ infra: ## Check the Terraform modules, the Helm chart, the Kubernetes manifests 
 packages: ## Install from the .deb, the archive and a git clone, and serve a request from each (Linux)
 	KAI_PACKAGES=1 $(GOTEST) ./node/internal/packaging -v -count=1 -timeout 30m
 
-check-full: ## Run the slow checks that .ci/run leaves out (SHARD=name; .ci/full --list names them)
+check-full: ## Run the nightly slow checks (SHARD=name runs one, SHARD=--release all; .ci/full --list names them)
 	@.ci/full $(SHARD)
 
 ##@ Test in your AWS account (needs Docker, Terraform and the AWS CLI)

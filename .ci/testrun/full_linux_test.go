@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 const root = "../.."
@@ -72,12 +73,25 @@ func TestShards(t *testing.T) {
 			t.Errorf("three days after the epoch, make %s must begin at the seed 300000: %v\n%s", search, err, out)
 		}
 	}
-	out, err = shell("DRY_RUN=1 .ci/full && ! grep -v '^go env' calls")
+	if want := "KAI_E2E_SAMPLE=20 KAI_E2E_SEED=300000 "; !strings.Contains(out, want) {
+		t.Errorf("the sample of disk faults must print its seed, as in %q:\n%s", want, out)
+	}
+	nightly, err := shell(".ci/full --list-nightly")
+	if ran := submatches(`====== Shard (\S+)`, out); err != nil || !slices.Equal(ran, strings.Fields(nightly)) ||
+		!slices.Contains(ran, "disk") || slices.Contains(ran, "disk-all") {
+		t.Errorf("without arguments the script runs %q, and the nightly shards are %q: %v", ran, nightly, err)
+	}
+	out, err = shell("DRY_RUN=1 .ci/full --release && ! grep -v '^go env' calls")
 	if err != nil || !strings.Contains(out, "=== make infra\n") {
 		t.Errorf("a dry run must print the steps and run none: %v\n%s", err, out)
 	}
+	for _, steps := range strings.Split(out, "====== Shard ")[1:] {
+		if took, limit := timeLimits(t, steps), workflowLimit(t)-compileTime; took > limit {
+			t.Errorf("a shard may take %v, but the workflow leaves it %v: %s", took, limit, steps)
+		}
+	}
 
-	out, err = shell("SEED=7 FAIL='make fleet SEED=7 FOR=20m' .ci/full")
+	out, err = shell("SEED=7 FAIL='make fleet SEED=7 FOR=20m' .ci/full --release")
 	if err == nil {
 		t.Error("a failed step does not fail the script")
 	}
@@ -91,4 +105,45 @@ func TestShards(t *testing.T) {
 			t.Errorf("shard %s lacks its audit or the result %s:\n%s", shard, result, out)
 		}
 	}
+}
+
+// compileTime is reserved for a shard's tools and builds, because a workflow starts with empty caches.
+const compileTime = 30 * time.Minute
+
+// submatches returns the first group of each match.
+func submatches(pattern, text string) (found []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		found = append(found, m[1])
+	}
+	return found
+}
+
+// workflowLimit returns the time after which the workflow ends a shard.
+func workflowLimit(t *testing.T) time.Duration {
+	workflow, err := os.ReadFile(filepath.Join(root, ".github/workflows/ci.yml"))
+	minutes := submatches(`(?s)\n  full:\n.*?timeout-minutes: (\d+)`, string(workflow))
+	if len(minutes) != 1 {
+		t.Fatalf("the workflow has no time limit for a shard: %v", err)
+	}
+	return duration(t, minutes[0]+"m")
+}
+
+// timeLimits adds up the durations that the steps of a dry run name. Its background steps run beside the others.
+func timeLimits(t *testing.T, dryRun string) (longest time.Duration) {
+	for lane := range strings.SplitSeq(dryRun, "=== waiting for the background steps") {
+		var sum time.Duration
+		for _, limit := range submatches(`(?m)^=== ok after .*(?:-timeout |FOR=)(\S+)`, lane) {
+			sum += duration(t, limit)
+		}
+		longest = max(longest, sum)
+	}
+	return longest
+}
+
+func duration(t *testing.T, text string) time.Duration {
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 {
+		t.Fatalf("%q is no time limit: %v", text, err)
+	}
+	return d
 }

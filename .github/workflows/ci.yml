@@ -1,5 +1,5 @@
-# Every change gets .ci/run, and the default branch gets the shards of .ci/full each night. A tag gets both, and is
-# then published to this repository's releases and container registry.
+# Every change gets .ci/run, and the default branch gets the nightly shards of .ci/full. A tag gets .ci/run and all
+# shards, and is then published to this repository's releases and container registry.
 name: CI
 
 on:
@@ -42,8 +42,10 @@ jobs:
           persist-credentials: false
       - id: list
         shell: bash
+        env:
+          LIST: ${{ github.event_name == 'schedule' && '--list-nightly' || '--list' }}
         run: |
-          names=$(.ci/full --list | jq --raw-input --null-input --compact-output '[inputs]')
+          names=$(.ci/full "$LIST" | jq --raw-input --null-input --compact-output '[inputs]')
           echo "names=$names" >>"$GITHUB_OUTPUT"
 
   full:

@@ -150,6 +150,10 @@ func sweepCalls(t *testing.T, nodes int) {
 			t.Errorf("%d of %d faults were never injected", missed.Load(), len(faults))
 		}
 	})
+	// A sample has too few trials of each phase for that check.
+	if missed := s.skipped.Load(); s.sample.oneIn > 1 && missed > s.finished.Load() {
+		t.Errorf("%d of the sample's %d faults were never injected", missed, missed+s.finished.Load())
+	}
 }
 
 // eachPhase runs a subtest for each phase, all at once.

@@ -35,29 +35,36 @@ type diskSweep struct {
 	dir      string
 	nodes    int    // with one, no replica hides a loss; with three, nothing may be lost
 	hasty    string // see buildHasty
+	sample   sample
 	slots    chan struct{}
 	prepared sync.Map // *diskImage to *preparedImage
 	finished atomic.Int64
 	failed   atomic.Int64
 	skipped  atomic.Int64
+	omitted  atomic.Int64
 }
 
 func newDiskSweep(t *testing.T, nodes int) *diskSweep {
 	rig.Wanted(t)
 	s := &diskSweep{t: t, dir: t.TempDir(), nodes: nodes, slots: make(chan struct{}, 2*concurrentTrials/(nodes+1))}
+	s.sample = sampleOf(t)
 	var err error
 	if s.hasty, err = buildHasty(s.dir); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		t.Logf("%d trials ran, and %d failed; %d more had no fault injected",
-			s.finished.Load(), s.failed.Load(), s.skipped.Load())
+		t.Logf("%d trials ran, and %d failed; %d more had no fault injected, and %d were not in the sample",
+			s.finished.Load(), s.failed.Load(), s.skipped.Load(), s.omitted.Load())
 	})
 	return s
 }
 
-// run runs a trial as a subtest of t once a slot is free. It may be called concurrently.
+// run runs a trial as a subtest of t once a slot is free, unless the sample omits it. It may be called concurrently.
 func (s *diskSweep) run(t *testing.T, name string, body func(*diskTrial)) {
+	if !s.sample.has(t.Name() + "/" + name) {
+		s.omitted.Add(1)
+		return
+	}
 	s.slots <- struct{}{}
 	defer func() { <-s.slots }()
 	t.Run(name, func(t *testing.T) {
