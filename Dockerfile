@@ -28,7 +28,7 @@ RUN CGO_ENABLED=0 GOOS=${TARGETOS} GOARCH=${TARGETARCH} \
     go build -trimpath -buildvcs=false -tags disable_grpc_modules \
     -ldflags "-s -w -buildid= -X main.version=${VERSION}" \
     -o /binaries/${TARGETOS}_${TARGETARCH}/kai ./node/cmd/kai
-RUN CGO_ENABLED=0 go run -trimpath ./node/internal/packaging -licenses-for /binaries/${TARGETOS}_${TARGETARCH}/kai
+RUN CGO_ENABLED=0 go run -trimpath ./node/internal/tools/packaging -licenses-for /binaries/${TARGETOS}_${TARGETARCH}/kai
 
 FROM ${BINARIES} AS binaries
 

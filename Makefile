@@ -13,7 +13,7 @@ GOBUILD  = go build -buildvcs=false -tags disable_grpc_modules -ldflags "-s -w -
 GOTEST   = bin/testrun watch go test -json -vet=off
 # The same on the simulators' build, which has assertions and mutants, and in which a seed replays.
 SIMTEST  = bin/testrun watch .dev/simtest -json
-SIMULATORS = ./node/nodetest ./node/internal/test/fleet
+SIMULATORS = ./node/internal/test/sim ./node/internal/test/fleet
 # The packages whose tests contain a text.
 testing = $(sort $(dir $(shell grep -rlE --include='*_test.go' '$(1)' ./node)))
 # The released commit. node/internal/test/rig/releases.go names it too.
@@ -64,7 +64,7 @@ observe: ## Run Prometheus with Kai's alerts against the local cluster (OBSERVE_
 
 docs: ## Regenerate docs/reference and the protocol's transcripts
 	UPDATE_DOCS=1 go test -count=1 -run 'Reference|Transcripts' \
-	  ./node/quorum ./node/internal/host/config ./node/internal/ops/observe ./node/console ./node/cmd/kai
+	  ./node/internal/replication/quorum ./node/internal/host/config ./node/internal/ops/observe ./node/console ./node/cmd/kai
 
 dashboards: ## Regenerate the Grafana dashboards in telemetry/dashboards
 	go run -C telemetry/dashboards/generate .
@@ -90,7 +90,7 @@ long_lines    = awk '/^[^ ]/ { long = /make test-long$$/ } long && /^ /' .ci/tes
 long_names    = ^($(shell $(long_lines) | cut -d' ' -f4- | xargs | sed 's/ /|/g; s/\*/.*/g'))$$
 long_packages = $(sort $(shell $(long_lines) | cut -d' ' -f3))
 # These packages test tools and deployments, or skip most of their tests unless another target runs them.
-TOOLING := ./node/e2e/... ./node/cmd/kaibench ./node/internal/packaging ./node/internal/prove ./terraform \
+TOOLING := ./node/e2e/... ./node/cmd/kaibench ./node/internal/tools/packaging ./node/internal/tools/prove ./terraform \
   $(addprefix ./node/internal/test/,grouptest judge rig fleet/history fleet/simbucket)
 
 test: ## Run the quick unit tests
@@ -132,7 +132,7 @@ compat: build ## Check that programs written against the released build still wo
 	  -source "$(CURDIR)" -kai "$(CURDIR)/bin/kai"
 
 sim: ## Check simulated histories for linearizability (SEEDS=1000; SEED is the first seed)
-	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/nodetest -run '^TestSim' -v -count=1 -timeout 0
+	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/internal/test/sim -run '^TestSim' -v -count=1 -timeout 0
 
 fleet: ## Simulate an autoscaling group of whole nodes under faults (SEED=1; SEEDS=1000, or FOR=20m)
 	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/internal/test/fleet -run '^TestFleet$$' -v -count=1 -timeout 0
@@ -190,7 +190,7 @@ infra: ## Check the Terraform modules, the Helm chart, the Kubernetes manifests 
 	cd terraform/kubernetes/check && ../../with-tools ../../../$(GOTEST) -v -count=1 ./...
 
 packages: ## Install from the .deb, the archive and a git clone, and serve a request from each (Linux)
-	KAI_PACKAGES=1 $(GOTEST) ./node/internal/packaging -v -count=1 -timeout 30m
+	KAI_PACKAGES=1 $(GOTEST) ./node/internal/tools/packaging -v -count=1 -timeout 30m
 
 check-full: ## Run the nightly slow checks (SHARD=name runs one, SHARD=--release all; .ci/full --list names them)
 	@.ci/full $(SHARD)
@@ -199,11 +199,11 @@ check-full: ## Run the nightly slow checks (SHARD=name runs one, SHARD=--release
 .PHONY: prove-aws prove-aws-remove
 
 prove-aws: ## Deploy a temporary cluster, check that it loses no write, and remove it; names the cost and asks first
-	@go build -buildvcs=false -o bin/prove ./node/internal/prove
+	@go build -buildvcs=false -o bin/prove ./node/internal/tools/prove
 	@exec bin/prove
 
 prove-aws-remove: ## Finish the removal after prove-aws was killed
-	@go build -buildvcs=false -o bin/prove ./node/internal/prove
+	@go build -buildvcs=false -o bin/prove ./node/internal/tools/prove
 	@exec bin/prove -remove
 
 ##@ Console (needs Node.js 26 and npm; the tests also need Linux and Chromium)
@@ -320,7 +320,7 @@ run.cost   = go test -vet=off -run '^$$' -bench Cost -p 1 $(call testing,^func B
 
 about.gossip = "20 min" "Gossip with up to 300 simulated nodes, as medians of three runs (ignores BENCH)"
 run.gossip   = mkdir -p bin && rm -f bin/gossip.csv && \
-  STUDY="$(CURDIR)/bin/gossip.csv" go test ./node/membership -run TestStudyGossip -v -count=3 -timeout 2h && \
+  STUDY="$(CURDIR)/bin/gossip.csv" go test ./node/internal/cluster/membership -run TestStudyGossip -v -count=3 -timeout 2h && \
   LC_ALL=C sort -t, -k1,1 -k2,2n -k3,3g bin/gossip.csv | awk -F, '++n[$$1, $$2] == 2'
 
 run.list = @echo 'make bench PRESET=NAME runs a preset, and BENCH=-h lists its flags. Durations are approximate.'; \
@@ -353,7 +353,7 @@ install: build ## Install kai into PREFIX/bin (PREFIX=/usr/local)
 	install -m 755 bin/kai "$(BINDIR)/kai"
 
 dist: ## Build archives, Debian packages, SBOMs and checksums in bin/dist (PLATFORMS=linux/amd64,...)
-	go run ./node/internal/packaging -version "$(VERSION)" -out "$(DIST)" -platforms "$(PLATFORMS)"
+	go run ./node/internal/tools/packaging -version "$(VERSION)" -out "$(DIST)" -platforms "$(PLATFORMS)"
 
 release: ## Build those and the Helm chart from the checked-out tag, reproducibly, in bin/release/TAG
 	@VERSION="$(VERSION)" PLATFORMS="$(PLATFORMS)" .dev/release

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/testwait"
-	"kai/node/store"
 )
 
 // cutOff makes a data directory as one is left when the power of its machine fails under KAI_DURABILITY=interval.

@@ -29,10 +29,13 @@ func asksForAbility(n ast.Node) bool {
 // An assertion that fails turns a feature off without an error from the compiler.
 func TestCorePackagesAssertNoTypes(t *testing.T) {
 	positions, found := token.NewFileSet(), 0
-	for _, dir := range []string{"replica", "repair", "quorum", "store", "placement", "internal/lifecycle/drain"} {
-		paths, err := filepath.Glob(dir + "/*.go")
+	for _, dir := range []string{
+		"replication/replica", "replication/repair", "replication/quorum", "storage/store", "cluster/placement",
+		"lifecycle/drain",
+	} {
+		paths, err := filepath.Glob("internal/" + dir + "/*.go")
 		if err != nil || len(paths) == 0 {
-			t.Fatalf("no source in node/%s: %v", dir, err)
+			t.Fatalf("no source in node/internal/%s: %v", dir, err)
 		}
 		for _, path := range slices.DeleteFunc(paths, func(p string) bool { return strings.HasSuffix(p, "_test.go") }) {
 			file, err := parser.ParseFile(positions, path, nil, parser.SkipObjectResolution)
@@ -42,7 +45,7 @@ func TestCorePackagesAssertNoTypes(t *testing.T) {
 			for n := range ast.Preorder(file) {
 				switch {
 				case !asksForAbility(n):
-				case filepath.ToSlash(path) == "store/concrete.go":
+				case filepath.ToSlash(path) == "internal/storage/store/concrete.go":
 					found++
 				default:
 					t.Errorf("%s asserts a type: add the method to the interface", positions.Position(n.Pos()))

@@ -56,7 +56,8 @@ func TestSameAsMemcached(t *testing.T) {
 		t.Skip("SKIPPED: memcached is not installed, so nothing is compared with it (apt-get install memcached)")
 	}
 	addr, _ := alone(t, t.TempDir(), "KAI_EXPIRATION=true", "KAI_FLUSH_ALL=true")
-	compare := exec.Command("go", "test", "-vet=off", "kai/node/memcache", "-run", "SameAsMemcached", "-count=1")
+	compare := exec.Command("go", "test", "-vet=off", "kai/node/internal/frontend/memcache",
+		"-run", "SameAsMemcached", "-count=1")
 	compare.Env = append(os.Environ(), "KAI_COMPARED="+addr)
 	if out, err := compare.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -4,10 +4,10 @@ import (
 	"net"
 
 	"kai/node/console"
+	"kai/node/internal/frontend/proxy"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/observe"
-	"kai/node/internal/security/proxy"
 )
 
 func (n *node) newConsole(l net.Listener) *console.Server {

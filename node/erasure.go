@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/caller"
 	"kai/node/internal/base/oneline"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/contract/caller"
 )
 
 // maxEventUser bounds a user's name in an event, so that the text has room for the time.

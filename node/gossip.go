@@ -7,10 +7,10 @@ import (
 	"net"
 
 	"kai/discovery"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/member"
-	"kai/node/membership"
 )
 
 // identify loads the node's identity and zone from the data directory, and chooses its name.

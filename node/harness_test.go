@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/config"
 	"kai/node/internal/test/testwait"
-	"kai/node/membership"
 )
 
 // bound maps an address from bindAddrs to its *membership.Sockets, until a node takes them.

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/test/testwait"
-	"kai/node/membership"
 )
 
 // runUntil runs a node on new addresses until done is true for its client address, and returns Run's error.

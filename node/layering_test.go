@@ -17,24 +17,29 @@ type layer struct {
 
 // layers are ordered from the bottom up. Apart from its tests, a package imports nothing from a higher layer.
 var layers = []layer{
-	{name: "base", folders: "node/internal/base node/clock node/durable node/rawio node/ring node/record node/message"},
+	{name: "base", folders: "node/internal/base node/durable node/record"},
+	{name: "libraries", separate: true, folders: "node/console backup discovery"},
+	{name: "wire", folders: "node/internal/wire"},
 	{name: "storage", folders: "node/internal/storage"},
-	{name: "contract", folders: "node/internal/contract"},
-	{name: "security", folders: "node/internal/security"},
-	{name: "console", folders: "node/console"},
-	{name: "users", folders: "node/internal/security/users"},
-	{name: "flight", folders: "node/flight"},
-	{name: "core", separate: true, folders: "node/memcache node/quorum node/replica node/store node/placement " +
-		"node/repair node/peer node/membership backup discovery"},
-	{name: "components", folders: "node/internal/data node/internal/bucket node/internal/lifecycle " +
-		"node/internal/ops node/internal/host"},
+	{name: "replication", folders: "node/internal/replication"},
+	{name: "cluster", folders: "node/internal/cluster"},
+	{name: "bucket", folders: "node/internal/bucket"},
+	{name: "lifecycle", folders: "node/internal/lifecycle"},
+	{name: "frontend", folders: "node/internal/frontend"},
+	{name: "host", folders: "node/internal/host"},
+	{name: "ops", folders: "node/internal/ops"},
 	{name: "member", folders: "node/internal/member"},
 	{name: "process", folders: "node"},
 	{name: "commands", folders: "node/internal/cli telemetry"},
-	{name: "programs", separate: true, folders: "node/cmd/kai node/internal/packaging node/internal/prove"},
-	{name: "tests", folders: "node/internal/test node/nodetest node/e2e node/cmd/kaibench " +
+	{name: "programs", separate: true, folders: "node/cmd/kai node/internal/tools/packaging node/internal/tools/prove"},
+	{name: "tests", folders: "node/internal/test node/e2e node/cmd/kaibench " +
 		"backup/buckettest discovery/cloudtest docs terraform"},
 }
+
+// core packages reach each other only through the interfaces that they declare.
+var core = strings.Fields(`backup discovery node/internal/wire/peer node/internal/storage/store
+	node/internal/replication/quorum node/internal/replication/replica node/internal/replication/repair
+	node/internal/cluster/placement node/internal/cluster/membership node/internal/frontend/memcache`)
 
 func isIn(name, folder string) bool { return name == folder || strings.HasPrefix(name, folder+"/") }
 
@@ -70,8 +75,8 @@ func forbidden(name, imported string) string {
 		return "the layer " + layers[targetHeight].name + " lies above " + layers[height].name
 	case targetHeight == height && layers[height].separate && from != to:
 		return "the packages of the layer " + layers[height].name + " do not import each other"
-	case from == "node/internal/bucket" && to == "node/internal/lifecycle":
-		return "the lifecycle lies above the bucket"
+	case slices.Contains(core, name) && slices.Contains(core, target):
+		return "the core packages do not import each other"
 	}
 	return ""
 }
@@ -99,12 +104,12 @@ func TestImportsPointDownward(t *testing.T) {
 
 func TestLayeringRulesForbid(t *testing.T) {
 	for name, imports := range map[string][]string{
-		"node/replica":                 {"kai/node/store", "kai/node/internal/data/cluster"},
-		"node/store":                   {"github.com/dgraph-io/badger/v4", "github.com/caarlos0/env/v11"},
-		"node/internal/base/beat":      {"kai/node/internal/contract/pace"},
-		"node/internal/bucket/archive": {"kai/node/internal/lifecycle/seal", "kai/node/internal/member"},
-		"node":                         {"kai/node/internal/cli/datactl", "kai/telemetry"},
-		"node/cmd/kai":                 {"kai/node/internal/test/mutant", "kai/backup/buckettest"},
+		"node/internal/replication/replica": {"kai/node/internal/storage/store", "kai/node/internal/cluster"},
+		"node/internal/storage/store":       {"github.com/dgraph-io/badger/v4", "github.com/caarlos0/env/v11"},
+		"node/internal/base/beat":           {"kai/node/internal/replication/pace"},
+		"node/internal/bucket/archive":      {"kai/node/internal/lifecycle/seal", "kai/node/internal/member"},
+		"node":                              {"kai/node/internal/cli/datactl", "kai/telemetry"},
+		"node/cmd/kai":                      {"kai/node/internal/test/mutant", "kai/backup/buckettest"},
 	} {
 		if i := slices.IndexFunc(imports, func(s string) bool { return forbidden(name, s) == "" }); i >= 0 {
 			t.Errorf("%s may import %s", name, imports[i])

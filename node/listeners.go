@@ -11,8 +11,8 @@ import (
 
 	"kai/node/internal/base/limits"
 	"kai/node/internal/base/unixsocket"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/config"
-	"kai/node/membership"
 )
 
 // Listeners are a node's sockets. Run binds those that are nil and that its Config names.

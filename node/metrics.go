@@ -3,7 +3,7 @@ package node
 import (
 	"kai/node/internal/member"
 	"kai/node/internal/ops/observe"
-	"kai/node/repair"
+	"kai/node/internal/replication/repair"
 )
 
 // newMetrics follows the creation of n.monitor.

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"kai/discovery"
-	"kai/node/membership"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 )
 
 // chooseName returns the name by which an operator finds this node's machine. On EC2 that is the instance ID, because

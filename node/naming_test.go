@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"kai/discovery"
-	"kai/node/membership"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 )
 
 func TestChooseName(t *testing.T) {

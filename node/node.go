@@ -16,8 +16,11 @@ import (
 	"kai/discovery"
 	"kai/node/console"
 	"kai/node/internal/base/limits"
+	"kai/node/internal/base/secure"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/cluster/membership"
+	"kai/node/internal/frontend/memcache"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/trust"
@@ -26,11 +29,8 @@ import (
 	"kai/node/internal/member"
 	"kai/node/internal/ops/health"
 	"kai/node/internal/ops/observe"
-	"kai/node/internal/security/secure"
 	"kai/node/internal/storage/handover"
-	"kai/node/membership"
-	"kai/node/memcache"
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 // node is a member of a cluster with what its process adds: files, sockets, credentials and telemetry.

@@ -4,10 +4,10 @@ import (
 	"log/slog"
 
 	"kai/node/console"
+	"kai/node/internal/frontend/memcache"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/trust"
 	"kai/node/internal/ops/health"
-	"kai/node/memcache"
 )
 
 // restrictPeerPorts applies config.RestrictPeerPorts, and logs how to open the ports that it closes.

@@ -17,7 +17,7 @@ import (
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/storage/handover"
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 // planMemory divides the node's memory. From here on n.cfg has the limit and the cache size that are in effect.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/security/secure"
+	"kai/node/internal/base/secure"
 )
 
 // guard admits requests to the routes. It checks, in this order, the transport, the token, the route's role and the

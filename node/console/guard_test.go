@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/security/secure"
+	"kai/node/internal/base/secure"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/security/secure"
+	"kai/node/internal/base/secure"
 )
 
 // maxStrangers bounds the connections on which no request has passed authentication, and maxAdmitted the others.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/security/proxy"
+	"kai/node/internal/frontend/proxy"
 	"kai/node/internal/test/securetest"
 )
 

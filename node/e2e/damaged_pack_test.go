@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/test/judge"
 	"kai/node/internal/test/rig"
-	"kai/node/ring"
 )
 
 func partitionOf(key string) ring.Partition { return ring.PartitionOf(ring.Hash([]byte(key)), 16) }

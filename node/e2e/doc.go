@@ -15,7 +15,7 @@
 //	RECORDS          how many records TestElastic loads (30,000); set, it goes through more changes, too
 //
 // A seed fixes what is tried, not when the machine gets to it: real processes are not deterministic
-// (package nodetest is). Tests that need root, or a tool, skip with a line that starts "SKIPPED:" and
+// (package sim is). Tests that need root, or a tool, skip with a line that starts "SKIPPED:" and
 // names it.
 //
 // The packages trials, disk and signals are described in .ci/DESIGN.md. All four run their nodes with

@@ -15,10 +15,10 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
+	kaistore "kai/node/internal/storage/store"
 	"kai/node/internal/test/judge"
 	"kai/node/internal/test/rig"
-	"kai/node/ring"
-	kaistore "kai/node/store"
 )
 
 const victimKeys = 3000

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"kai/node/console"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/test/rig"
 )
 

@@ -8,7 +8,7 @@ import (
 )
 
 // An era is the period between two flush_all commands. A client's record holds the era of its last mutation, and its
-// value is gone in every later era. See "Eras" in node/internal/data/keyspace/DESIGN.md.
+// value is gone in every later era. See "Eras" in node/internal/frontend/keyspace/DESIGN.md.
 //
 // From cluster version 3 on, eras are timed: the number is also a time, and the era removes no value that was written
 // at or after that time, however late it arrives. Earlier versions count eras from 0.

@@ -21,10 +21,10 @@ import (
 	"kai/backup"
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 func TestBackupNamesWhatIsWrong(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node"
+	"kai/node/internal/base/secure"
 	"kai/node/internal/host/config"
-	"kai/node/internal/security/secure"
 )
 
 func (a app) configCommand() *cobra.Command {

@@ -15,11 +15,11 @@ import (
 	"strings"
 
 	"kai/node"
+	"kai/node/internal/base/secure"
 	"kai/node/internal/base/textfile"
 	"kai/node/internal/base/unixsocket"
 	"kai/node/internal/cli/datactl"
-	"kai/node/internal/security/secure"
-	"kai/node/internal/security/users"
+	"kai/node/internal/frontend/users"
 )
 
 // tlsScheme selects TLS in a server's address.

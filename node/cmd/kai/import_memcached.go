@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kai/node/internal/base/secure"
 	"kai/node/internal/cli/datactl"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/security/secure"
 )
 
 // sourceFlags configure the server from which kai import or kai compare reads.

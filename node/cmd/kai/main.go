@@ -13,8 +13,8 @@ import (
 
 	"kai/node"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/cli/systemd"
 	"kai/node/internal/host/config"
-	"kai/node/internal/host/systemd"
 )
 
 // version of the build; the Makefile and the Dockerfile set it.

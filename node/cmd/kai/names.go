@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/membership"
+	"kai/node/internal/cluster/membership"
 )
 
 // nodeNames holds the names of nodes by their IDs.

@@ -16,9 +16,9 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node"
-	"kai/node/flight"
 	"kai/node/internal/base/limits"
 	"kai/node/internal/host/config"
+	"kai/node/internal/wire/flight"
 	"kai/telemetry"
 )
 

@@ -5,9 +5,9 @@ import (
 	"os"
 	"strings"
 
-	"kai/node/flight"
 	"kai/node/internal/host/config"
 	"kai/node/internal/ops/observe"
+	"kai/node/internal/wire/flight"
 	"kai/telemetry"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/internal/base/textfile"
-	"kai/node/internal/security/users"
+	"kai/node/internal/frontend/users"
 )
 
 func (a app) passwdCommand() *cobra.Command {

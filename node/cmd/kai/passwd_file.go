@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kai/node/durable"
+	"kai/node/internal/base/secure"
 	"kai/node/internal/base/textfile"
-	"kai/node/internal/security/secure"
 )
 
 const (

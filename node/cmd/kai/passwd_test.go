@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kai/node/internal/security/users"
+	"kai/node/internal/frontend/users"
 )
 
 func runPasswd(ctx context.Context, password string, args ...string) (code int, stdout, stderr string) {

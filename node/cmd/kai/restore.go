@@ -12,11 +12,11 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"kai/node/console"
-	"kai/node/flight"
 	"kai/node/internal/base/amount"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/contract/tracing"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/tracing"
 )
 
 const restoreHelp = `Restore a snapshot, by default the newest, into a running cluster of any size.

@@ -11,8 +11,8 @@ import (
 
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/base/secure"
 	"kai/node/internal/host/config"
-	"kai/node/internal/security/secure"
 	"kai/telemetry"
 )
 

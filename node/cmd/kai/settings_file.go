@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node/internal/host/systemd"
+	"kai/node/internal/cli/systemd"
 )
 
 // The Debian package's paths, as in its kai.service.

@@ -12,7 +12,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/data/timekeeper"
+	"kai/node/internal/cluster/timekeeper"
 )
 
 func (a app) statusCommand() *cobra.Command {

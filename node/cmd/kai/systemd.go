@@ -10,7 +10,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"kai/node"
-	"kai/node/internal/host/systemd"
+	"kai/node/internal/cli/systemd"
 )
 
 // startGrace is how long systemctl start waits for a node that is not ready. A port that is in use, or a directory that

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
-	"kai/node/quorum"
+	"kai/node/internal/replication/quorum"
 )
 
 func (a app) traceCommand() *cobra.Command {

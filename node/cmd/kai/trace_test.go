@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/quorum"
+	"kai/node/internal/replication/quorum"
 )
 
 // tracer is a fake node that has kept one request.

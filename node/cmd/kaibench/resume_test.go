@@ -10,8 +10,8 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 func TestResumeRejectsBadFlags(t *testing.T) {

@@ -50,11 +50,11 @@ const firstRelease = "it takes a running node of 0.1.0, from which no rolling up
 
 // relayed has the files of the remedies that package health only passes on, by the expression that it passes.
 var relayed = map[string][]string{
-	"r.Fix":                        {"memcache/refusal.go"},
+	"r.Fix":                        {"internal/frontend/memcache/refusal.go"},
 	"port(nodes[0].Report).Fix":    {"internal/host/config/ports.go"},
 	"losing[0].Report.Tracing.Fix": {"internal/ops/observe/tracer_queue.go"},
 
-	"w.Fix":     {"internal/host/config/credentials.go", "internal/security/users/warnings.go"},
+	"w.Fix":     {"internal/host/config/credentials.go", "internal/frontend/users/warnings.go"},
 	"worst.Fix": {"internal/bucket/bootstrap/background_status.go", "internal/bucket/bootstrap/quarantine.go"},
 }
 

@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/test/judge"
 	"kai/node/internal/test/rig"
-	"kai/node/ring"
 )
 
 // adviceOutcome is what damage has cost once the operator has followed the advice.

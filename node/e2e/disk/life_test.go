@@ -17,8 +17,8 @@ import (
 
 // hastyEdits make a build do within seconds what a node does within a day. No setting can.
 var hastyEdits = map[string][][2]string{
-	"../store/options.go": {{"&o.VerifyEvery, 24*time.Hour", "&o.VerifyEvery, time.Second"}},
-	"../store/blob_collect.go": {
+	"../internal/storage/store/options.go": {{"&o.VerifyEvery, 24*time.Hour", "&o.VerifyEvery, time.Second"}},
+	"../internal/storage/store/blob_collect.go": {
 		{"collectEvery = 5 * time.Second", "collectEvery = time.Second / 4"},
 		{"collectIdle = time.Minute", "collectIdle = time.Second / 2"},
 	},

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/security/secure"
-	"kai/node/internal/security/users"
+	"kai/node/internal/base/secure"
+	"kai/node/internal/frontend/users"
 	"kai/node/internal/test/securetest"
 )
 

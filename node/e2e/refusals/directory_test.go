@@ -15,9 +15,9 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/rig"
-	"kai/node/store"
 )
 
 // damage leaves a stopped node unable to start, although all its records are still readable.

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"testing"
 
+	"kai/node/internal/base/secure"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/trust"
-	"kai/node/internal/security/secure"
 )
 
 // load does all that a node does with its settings before it opens the data directory, without a process. Its machine

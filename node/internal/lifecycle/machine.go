@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"kai/node/console"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/storage/store"
 )
 
 // Membership is what gossip knows.

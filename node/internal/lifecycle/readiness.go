@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/data/topology"
-	"kai/node/store"
+	"kai/node/internal/cluster/topology"
+	"kai/node/internal/storage/store"
 )
 
 // linkGrace is how long a restarted node waits for quorums of all partitions while its links come up.

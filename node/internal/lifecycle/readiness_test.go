@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/storage/store"
 )
 
 // fake is a node's surroundings. Its stored values survive a restart.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 const (

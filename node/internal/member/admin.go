@@ -2,7 +2,7 @@ package member
 
 import (
 	"kai/node/console"
-	"kai/node/internal/data/topology"
+	"kai/node/internal/cluster/topology"
 	"kai/node/internal/ops/admin"
 )
 

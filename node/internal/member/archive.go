@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/config"
-	"kai/node/ring"
 )
 
 // BucketOptions describes the bucket of a node with the settings c.

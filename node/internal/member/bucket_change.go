@@ -9,11 +9,11 @@ import (
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/topology"
-	"kai/node/internal/ops/query"
-	"kai/node/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/cluster/topology"
 )
 
 const (

@@ -1,8 +1,8 @@
 package member
 
 import (
+	"kai/node/internal/replication/replica"
 	"kai/node/internal/storage/changelog"
-	"kai/node/replica"
 )
 
 const (

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/internal/data/timekeeper"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/timekeeper"
+	"kai/node/internal/replication/replicas"
 )
 
 // fenceReserve is how far a fence is reserved ahead of the time that it was written at.

@@ -7,12 +7,12 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/limits"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/replica"
-	"kai/node/ring"
+	"kai/node/internal/replication/replica"
 )
 
 // background divides the memory for background work.

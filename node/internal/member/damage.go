@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/damage"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/ops/health"
-	"kai/node/ring"
+	"kai/node/internal/storage/damage"
 )
 
 // maxReportedPartitions bounds the partition numbers in a health report.

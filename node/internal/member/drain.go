@@ -6,10 +6,10 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/storage/store"
 	"kai/node/record"
-	"kai/node/store"
 )
 
 func (m *Member) newDrainer() *drain.Drainer {

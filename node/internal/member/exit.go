@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/membership"
-	"kai/node/ring"
 )
 
 // ErrKeepDisk means that the cluster needs this node's disk, although the platform is about to delete it: the stop

@@ -9,11 +9,11 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/ring"
 )
 
 const (

@@ -1,13 +1,13 @@
 package member
 
 import (
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/topology"
-	"kai/node/internal/data/upgrade"
-	"kai/node/membership"
-	"kai/node/ring"
+	"kai/node/internal/cluster/membership"
+	"kai/node/internal/cluster/topology"
+	"kai/node/internal/cluster/upgrade"
 )
 
 // MembershipOptions returns the options of the Membership that completes o, apart from its network, its discovery and

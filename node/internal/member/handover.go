@@ -8,9 +8,9 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/changelog"
 	"kai/node/internal/storage/handover"
-	"kai/node/ring"
 )
 
 // changeFiles keeps the files of the change log among those of the handover.

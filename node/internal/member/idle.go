@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 	"kai/node/internal/host/config"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/idle"
-	"kai/node/ring"
+	"kai/node/internal/replication/replicas"
 )
 
 // ErrNotHibernated means that an idle stop has left acknowledged writes on this node's disk only. The process must not

@@ -3,11 +3,11 @@ package member
 import (
 	"context"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/catalog"
-	"kai/node/internal/data/cluster"
-	"kai/node/internal/data/keyspace"
+	"kai/node/internal/cluster"
+	"kai/node/internal/frontend/keyspace"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // wireFlushSettlement makes every recovery settle the era first.

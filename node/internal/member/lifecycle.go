@@ -5,7 +5,7 @@ import (
 	"context"
 	"strings"
 
-	"kai/node/internal/data/topology"
+	"kai/node/internal/cluster/topology"
 	"kai/node/internal/lifecycle"
 )
 

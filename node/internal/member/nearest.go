@@ -3,8 +3,8 @@ package member
 import (
 	"context"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/host/config"
-	"kai/node/ring"
 )
 
 // wireNearest adds the task that nearest reads need, unless no setting can turn them on.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 // newestCutMeta holds Unix nanoseconds in decimal. Releases up to 0.5.0 ignore it.

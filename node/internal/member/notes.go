@@ -12,8 +12,8 @@ import (
 	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/storage/handover"
-	"kai/node/membership"
 )
 
 // A start that cannot read its bucket relies on two notes of earlier runs. They lie among the handover files, which

@@ -2,13 +2,13 @@ package member
 
 import (
 	"kai/node/internal/base/invariant"
-	"kai/node/internal/contract/field"
-	"kai/node/internal/data/topology"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/topology"
 	"kai/node/internal/host/config"
-	"kai/node/message"
-	"kai/node/peer"
-	"kai/node/quorum"
-	"kai/node/ring"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
+	"kai/node/internal/wire/peer"
 )
 
 // Send passes a request from another node to the component that answers it. It implements peer.Handler.

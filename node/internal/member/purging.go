@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"kai/node/internal/ops/health"
-	"kai/node/repair"
+	"kai/node/internal/replication/repair"
 )
 
 // purgeAllowance is how long a dead record may wait before its partition is overdue, beyond any rest of the

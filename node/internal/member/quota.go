@@ -1,8 +1,8 @@
 package member
 
 import (
-	"kai/node/internal/data/quota"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/frontend/quota"
 )
 
 // wireQuota adds the task that storage limits need, unless there is no user file.

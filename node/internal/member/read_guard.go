@@ -6,9 +6,9 @@ import (
 	"net"
 	"syscall"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/readguard"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/frontend/readguard"
+	"kai/node/internal/replication/replicas"
 )
 
 func (m *Member) newReadGuard() *readguard.Guard {

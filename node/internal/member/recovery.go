@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/recovery"
-	"kai/node/replica"
-	"kai/node/ring"
+	"kai/node/internal/replication/replica"
 )
 
 // newRecoverer returns nil without a bucket.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
-	"kai/node/repair"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/repair"
 )
 
 const (

@@ -1,6 +1,6 @@
 package member
 
-import "kai/node/internal/data/slow"
+import "kai/node/internal/cluster/slow"
 
 func (m *Member) wireSlow(d *DataPath) {
 	d.Slow = slow.New(slow.Options{

@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"kai/node/internal/base/limits"
-	"kai/node/internal/data/topology"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/topology"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/config"
 	"kai/node/internal/lifecycle"
+	"kai/node/internal/replication/replica"
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/storage/store"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
-	"kai/node/store"
 )
 
 // Store holds the member's records. *store.Store implements it.

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/source"
-	"kai/node/ring"
 )
 
 // fromBase returns f with the snapshot that it starts from, without the tail that may follow it.

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/data/cluster"
-	"kai/node/internal/data/topology"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/cluster/topology"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/datadir"
-	"kai/node/placement"
 )
 
 func (m *Member) wireTopology(d *DataPath) {

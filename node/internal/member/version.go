@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"kai/node/console"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 )
 
 // watchVersion sets the cluster version and keeps it current.

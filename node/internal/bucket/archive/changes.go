@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"kai/backup"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // changeReader is the signature of repair.Repairer.OwnChanges and repair.Merger.Changes.

@@ -3,8 +3,8 @@ package archive
 import (
 	"context"
 
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 )
 
 func (r *testReplica) Changes(_ context.Context, _ ring.Partition, since []message.Question,

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Eras tells which values flush_all has removed. *keyspace.Keyspace implements it.

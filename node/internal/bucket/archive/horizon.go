@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/replica"
+	"kai/node/internal/replication/replica"
 )
 
 // defaultMargin is how far the clock of a deleting node may lag the one that set the cut, plus rounding.

@@ -3,7 +3,7 @@ package archive
 import (
 	"testing"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 func TestKeyConflict(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // NewestKeys calls fn with the keys that the newest snapshot has of p. The snapshot has all that was written before the

@@ -6,7 +6,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // origin describes the initial snapshot, if the cluster's snapshots may reuse its packs.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/placement"
+	"kai/node/internal/cluster/placement"
 )
 
 // Rates are in bytes per second. Each byte counts twice (see backup.Options.GiveWay).

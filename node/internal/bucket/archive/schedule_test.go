@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // Two nodes have different partitions, and learn of two snapshots in different orders.

@@ -10,7 +10,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/backup"
-	"kai/node/flight"
+	"kai/node/internal/wire/flight"
 )
 
 // A turn is how long a snapshot must stall before the next member of a partition takes over. A look is the time

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"kai/backup"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Replica reads the local replica. *repair.Repairer implements it.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // unavailableFor is how long a snapshot relies on one answer of Quarantine.Refresh.

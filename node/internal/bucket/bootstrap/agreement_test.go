@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/rebuild"
 	"kai/node/internal/bucket/source"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // A restore, a resume and a rebuild each have merge rules of their own. Clients must not be able to tell them apart.

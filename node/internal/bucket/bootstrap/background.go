@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replica"
 	"kai/node/internal/storage/basefile"
-	"kai/node/message"
-	"kai/node/replica"
-	"kai/node/ring"
+	"kai/node/internal/wire/message"
 )
 
 // throttleFor is how long the load leaves processors to clients after a lookup.

@@ -8,8 +8,8 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 )
 
 // Run loads the partitions, and retries after a failure with a growing pause. It returns nil when all are loaded, the

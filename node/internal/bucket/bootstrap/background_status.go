@@ -7,7 +7,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 // Status returns nil unless the load is under way.

@@ -10,7 +10,7 @@ import (
 	"github.com/dgraph-io/badger/v4/pb"
 	"github.com/dgraph-io/ristretto/v2/z"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 const benchRecords = 1_000_000

@@ -9,8 +9,8 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/rebuild"
-	"kai/node/ring"
 )
 
 // This file lets a load continue when some partitions of its snapshot are damaged. Such a partition is rebuilt from

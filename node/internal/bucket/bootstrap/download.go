@@ -12,7 +12,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 const (

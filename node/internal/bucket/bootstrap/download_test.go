@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/storage/basefile"
 	"kai/node/internal/test/testwait"
-	"kai/node/ring"
 )
 
 // copyingNode is a lazyNode with a scratch file, whose load waits for a call of finish.

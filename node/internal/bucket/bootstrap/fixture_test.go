@@ -13,15 +13,15 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/replication/repair"
+	"kai/node/internal/replication/replica"
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/storagetest"
-	"kai/node/placement"
 	"kai/node/record"
-	"kai/node/repair"
-	"kai/node/replica"
-	"kai/node/ring"
-	"kai/node/store"
 )
 
 const testCluster = "cluster"

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
-	"kai/node/internal/data/cluster"
-	"kai/node/message"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replica"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
 )
 
 func TestOnlyAResumedClusterInheritsADelayedFlush(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/source"
-	"kai/node/message"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // generation is the records of a cluster, as a backup.Source. It shares no merge rule with the code under test.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/test/fleet/simbucket"
-	"kai/node/ring"
 )
 
 func TestPrefetchLeavesMemoryForGets(t *testing.T) {

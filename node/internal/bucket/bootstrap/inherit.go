@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // inheritance is what a new cluster derives from its snapshot besides the records. All initial members derive the same.

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/message"
 )
 
 // joinedMeta names the epoch of the move that brought a withheld partition to this node. An initial member has none.

@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replica"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
 )
 
 const (

@@ -13,11 +13,11 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 	"kai/node/internal/test/fleet/simbucket"
-	"kai/node/message"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // lazyNode has a snapshot of small and large records in a bucket that counts its requests.

@@ -10,9 +10,9 @@ import (
 	"github.com/cenkalti/backoff/v7"
 
 	"kai/backup"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

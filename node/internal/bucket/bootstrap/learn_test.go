@@ -8,10 +8,10 @@ import (
 	"time"
 	"weak"
 
-	"kai/node/message"
-	"kai/node/placement"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // stalledReplica completes no write by itself.

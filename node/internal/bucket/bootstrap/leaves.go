@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

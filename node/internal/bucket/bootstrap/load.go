@@ -17,15 +17,15 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
-	"kai/node/flight"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/placement"
 	"kai/node/internal/storage/basefile"
-	"kai/node/message"
-	"kai/node/placement"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/storage/store"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
 )
 
 const (

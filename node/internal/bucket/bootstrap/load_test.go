@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/cluster"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/storage/store"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
-	"kai/node/store"
 )
 
 func TestOverlap(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/basefile"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replica"
 	"kai/node/internal/storage/basefile"
-	"kai/node/message"
+	"kai/node/internal/storage/store"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
-	"kai/node/store"
 )
 
 func (n *testNode) contents(t *testing.T) map[string]string {

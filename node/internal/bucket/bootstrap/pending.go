@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // InheritedFlush returns the delayed flush that cluster f has started with, or zero. resumed is the result of

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replica"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
 )
 
 const (

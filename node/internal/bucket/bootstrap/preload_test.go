@@ -10,8 +10,8 @@ import (
 	"gocloud.dev/blob"
 
 	"kai/backup"
+	"kai/node/internal/replication/replica"
 	"kai/node/record"
-	"kai/node/replica"
 )
 
 func nodeWithSnapshot(t *testing.T) *testNode {

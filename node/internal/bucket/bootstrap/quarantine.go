@@ -18,11 +18,11 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // TailOptions locate the tail that completes the snapshot from which a cluster starts.

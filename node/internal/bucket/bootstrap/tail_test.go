@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
 	"kai/node/internal/test/mutant"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // After a move, a later write may have a lower timestamp than the snapshot's, because its epoch is higher.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/replica"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replica"
 )
 
 // Unloaded returns the partitions whose records a stopped node had yet to load from its cluster's initial snapshot.

@@ -10,7 +10,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 // Timestamp returns the current time as it appears in the names of snapshots.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // audit checks, when it is due, that the objects which this node wrote since the newest snapshot are still in the

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 )
 
 // errNeedsScan is how an ordinary round passes a partition on to a catchUp.

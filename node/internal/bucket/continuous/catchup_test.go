@@ -17,9 +17,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
-	"kai/node/quorum"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/quorum"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // busyNode is a cluster of one whose scans take long, and whose clients never stop writing new keys.

@@ -12,9 +12,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Closing describes the last round of a cluster that hibernates.

@@ -16,12 +16,12 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
+	"kai/node/internal/replication/quorum"
 	"kai/node/internal/test/mutant"
-	"kai/node/message"
-	"kai/node/quorum"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // stoppedNode is a replica of both partitions that accepts nothing but what a test stores.

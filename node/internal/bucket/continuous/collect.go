@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/field"
-	"kai/node/internal/contract/replicas"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

@@ -19,8 +19,8 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 )
 
 const (

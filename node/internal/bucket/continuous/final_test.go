@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // restart replaces the logs by those of new processes on the same disks, and has b run its first round.

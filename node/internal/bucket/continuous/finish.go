@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // finishFlush is how long Finish collects records before it uploads them, so that its deadline costs only the rest.

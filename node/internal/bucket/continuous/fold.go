@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/source"
-	"kai/node/message"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // FoldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.

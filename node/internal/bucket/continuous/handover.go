@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // journalHead precedes the entries of a journal that outlasts its run.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // JournalBytes bounds the memory of a node's journal. It holds about two million changes of short keys.

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 var someBallot = record.Ballot{Epoch: 1, Stamp: 1}

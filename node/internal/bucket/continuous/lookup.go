@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/rebuild"
-	"kai/node/message"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // leafLookups is how many leaves of one partition are read at once.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
 	"kai/node/internal/test/mutant"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // logLoose writes an object without watermarks: a part of a round, or the upload of a survivor or a stopping node.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/field"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

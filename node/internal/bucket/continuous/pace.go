@@ -3,7 +3,7 @@ package continuous
 import (
 	"time"
 
-	"kai/node/placement"
+	"kai/node/internal/cluster/placement"
 )
 
 // A pacer counts bytes, but the cost of a scan follows its records.

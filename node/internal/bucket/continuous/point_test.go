@@ -10,8 +10,8 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 var cut = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)

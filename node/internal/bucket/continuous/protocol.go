@@ -3,10 +3,10 @@ package continuous
 import (
 	"encoding/binary"
 
-	"kai/node/internal/contract/field"
-	"kai/node/internal/contract/replicas"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
 )
 
 // The first byte of a message.Changes request is one of these. Fixed-size little-endian structs follow.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/field"
-	"kai/node/internal/contract/replicas"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
 )
 
 // A proof reads a header for each node and interval, so only one closing node, the prover, makes it. The choice needs

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/source"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Read is backup.Restore for a point: it passes each key of the wanted partitions to sink once, in its state at the

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Remains is what a node holds when its generation ends without a final snapshot.

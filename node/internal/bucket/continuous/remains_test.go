@@ -9,8 +9,8 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 func TestRemainsHoldTheRecentRecordsOfHeldPartitions(t *testing.T) {

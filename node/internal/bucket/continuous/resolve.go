@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
-	"kai/node/message"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
 

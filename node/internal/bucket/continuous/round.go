@@ -9,8 +9,8 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/internal/contract/replicas"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Suspended replicas cannot write a key back, so a closing round takes the highest ballot among N-W+1 of them, as a

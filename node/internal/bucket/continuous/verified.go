@@ -8,7 +8,7 @@ import (
 	"gocloud.dev/blob"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // A mark says that some node has uploaded a partition's changes to its bucket. That need not be this node's bucket:

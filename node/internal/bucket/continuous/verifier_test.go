@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // restartedLog returns the Log of a node that has just started on h's bucket, and where it requires a snapshot.

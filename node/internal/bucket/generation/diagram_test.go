@@ -15,7 +15,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // queries are the methods of State that write nothing, or only through its transitions.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/ring"
 )
 
 const clusterName = "kai"

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // This file answers questions about the past. Registrations and seals never change, so each can be read alone.

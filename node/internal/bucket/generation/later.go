@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 )
 
 const (

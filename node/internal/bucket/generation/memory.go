@@ -11,7 +11,7 @@ import (
 	"gocloud.dev/blob"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 // metaName is where a disk stores its progress, in decimal. Releases up to 0.4.0 ignore it.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // errNoRegistration means that a generation has other records, but neither a registration nor a seal.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 func TestNodesOfAPrunedGenerationDoNotServe(t *testing.T) {

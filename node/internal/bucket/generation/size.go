@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
-	"kai/node/membership"
+	"kai/node/internal/cluster/membership"
 )
 
 // size estimates the bytes of one replica of a snapshot or tail. The log may add records or only replace those of its

@@ -9,7 +9,7 @@ import (
 	"fmt"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // Opener returns a shared handle of the bucket.

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"kai/backup"
-	"kai/node/membership"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 )
 
 // Standing is the outcome of Admit.

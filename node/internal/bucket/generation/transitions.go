@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // Register gives the generation to cluster f unless it is taken, and returns the cluster that holds it. The previous

@@ -13,11 +13,11 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/message"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // oneRecord is a backup.Source of one partition with one leaf.

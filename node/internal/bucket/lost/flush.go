@@ -6,11 +6,11 @@ import (
 	"fmt"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // A later flush_all replaces a delayed one, and that command may be among the lost writes. Running the replaced flush

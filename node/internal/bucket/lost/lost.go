@@ -13,12 +13,12 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/source"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Progress receives notes and the progress of long steps.

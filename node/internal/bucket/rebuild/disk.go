@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // diskObjectBytes is the size, before compression, at which Upload starts another object.

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // purgeWindow is how many dead records around the presumed end of purging are tried in every combination. Each try has

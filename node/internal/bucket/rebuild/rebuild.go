@@ -14,7 +14,7 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // batchRecords bounds the keys that are held at once, unless one partition has more. Values are never held.

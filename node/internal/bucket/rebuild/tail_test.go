@@ -14,9 +14,9 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // written is a key's value, or its deletion if that is empty.

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // downloads is the number of sources that are read at once.

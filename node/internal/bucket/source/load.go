@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // downloads bounds the requests in flight. Most objects are small.

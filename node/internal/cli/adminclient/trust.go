@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/secure"
 	"kai/node/internal/host/config"
-	"kai/node/internal/security/secure"
 )
 
 // trust verifies the certificates of admin ports. Commands reach nodes at loopback and at the addresses that an

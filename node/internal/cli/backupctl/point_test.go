@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // logged takes a snapshot, and writes a log object with one secret value for each of the next three seconds.

@@ -9,8 +9,8 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/ring"
 )
 
 // RestoreOptions are the options of PlanRestore. Mode is required.

@@ -10,7 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // RecoveryRestore is the restore that follows "kai recover" when the cluster has continuous backup: a merge of the

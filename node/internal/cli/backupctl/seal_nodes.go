@@ -10,8 +10,8 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/replicas"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replicas"
 )
 
 // settleTimeout is longer than the node's own limit, so that the node's more specific error arrives first.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/console"
-	"kai/node/membership"
+	"kai/node/internal/cluster/membership"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
-	"kai/node/placement"
+	"kai/node/internal/cluster/placement"
 	"kai/node/record"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"kai/node/internal/contract/session"
+	"kai/node/internal/replication/session"
 )
 
 // The keys that a move uses for itself. proxy.lua has them too.

@@ -8,8 +8,8 @@ import (
 	"hash/maphash"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Backup is a snapshot and its log, with the ballots of the generation that the directories belong to.

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replica"
 	"kai/node/internal/test/mutant"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
 )
 
 // open returns an Options.OpenBackup for b with these records.

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/datadir"
-	"kai/node/membership"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 // directory is an open data directory.

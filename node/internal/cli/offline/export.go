@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/cli/progress"
-	"kai/node/placement"
+	"kai/node/internal/cluster/placement"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Options of Export.

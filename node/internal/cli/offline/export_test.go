@@ -13,15 +13,15 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/membership"
+	"kai/node/internal/cluster/placement"
 	"kai/node/internal/host/datadir"
+	"kai/node/internal/replication/replica"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/mutant"
-	"kai/node/membership"
-	"kai/node/placement"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
-	"kai/node/store"
 )
 
 var now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replica"
 	"kai/node/record"
-	"kai/node/replica"
 )
 
 // findEra finds the era that the nodes would be in if they started together now.

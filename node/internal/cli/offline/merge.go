@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/placement"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/replication/replica"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/storage/store"
 	"kai/node/record"
-	"kai/node/replica"
-	"kai/node/ring"
-	"kai/node/store"
 )
 
 // source is one directory's copy of a partition.

@@ -3,8 +3,8 @@ package offline
 import (
 	"cmp"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/cli/progress"
-	"kai/node/ring"
 )
 
 // Directory is one data directory, from which kai backup salvage takes whole partitions. It is read as by Export.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // maxFindings bounds the findings that a Report lists. A failing disk can cause one for each partition.

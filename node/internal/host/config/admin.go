@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/security/secure"
+	"kai/node/internal/base/secure"
 )
 
 // minTokenLength keeps even a token of random digits out of reach of guessing over the network.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"kai/discovery"
-	"kai/node/internal/contract/replicas"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/frontend/users"
 	"kai/node/internal/host/datadir"
-	"kai/node/internal/security/users"
-	"kai/node/ring"
+	"kai/node/internal/replication/replicas"
 )
 
 // ValueLimit is the upper bound of KAI_MAX_VALUE_BYTES, and thus the largest value that a replica must accept.

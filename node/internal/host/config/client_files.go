@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/security/secure"
-	"kai/node/internal/security/users"
-	"kai/node/memcache"
+	"kai/node/internal/base/secure"
+	"kai/node/internal/frontend/memcache"
+	"kai/node/internal/frontend/users"
 )
 
 // ClientSecurity reads the client port's certificates and users. They follow their files while files runs.

@@ -4,8 +4,8 @@ package config
 import (
 	"time"
 
-	"kai/node/memcache"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/frontend/memcache"
 )
 
 // Config holds a node's settings. Load builds one from an environment; a Config built by hand must satisfy the

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/security/secure"
-	"kai/node/internal/security/users"
+	"kai/node/internal/base/secure"
+	"kai/node/internal/frontend/users"
 )
 
 const adminToken, readToken, authFile = "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN", "KAI_AUTH_FILE"

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/security/secure"
+	"kai/node/internal/base/secure"
 )
 
 func credentialsOf(t *testing.T, files *secure.Watcher, environ map[string]string) Credentials {

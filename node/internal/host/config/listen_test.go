@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/security/secure"
+	"kai/node/internal/base/secure"
 )
 
 func TestUnixSocketForms(t *testing.T) {

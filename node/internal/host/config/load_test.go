@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/base/ring"
+	"kai/node/internal/frontend/memcache"
 	"kai/node/internal/host/datadir"
-	"kai/node/memcache"
-	"kai/node/ring"
 )
 
 func TestLoadDefaults(t *testing.T) {

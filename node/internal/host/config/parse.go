@@ -11,7 +11,7 @@ import (
 	"github.com/caarlos0/env/v11"
 
 	"kai/node/internal/base/amount"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 var parsers = map[reflect.Type]env.ParserFunc{

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/datadir"
-	"kai/node/membership"
-	"kai/node/ring"
 )
 
 // restricted returns what becomes of the peer and gossip ports of a container with further settings.

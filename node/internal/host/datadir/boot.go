@@ -8,7 +8,7 @@ import (
 	"math"
 	"time"
 
-	"kai/node/membership"
+	"kai/node/internal/cluster/membership"
 )
 
 // A boot count is used up only once a peer has admitted it. Otherwise restarts, or hours of waiting, would raise the

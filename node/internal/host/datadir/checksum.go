@@ -8,7 +8,7 @@ import (
 	"hash/crc32"
 	"path/filepath"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // A node with a damaged ID would take its partitions for those of another node, and delete them. So the first member of

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"kai/node/membership"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 )
 
 func TestDiscardKeepsDataThatWasSetAside(t *testing.T) {

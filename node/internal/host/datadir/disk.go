@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 const usageInterval = 10 * time.Second

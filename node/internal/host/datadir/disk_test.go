@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 type fullUntil time.Time

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 
 	"kai/node/durable"
-	"kai/node/internal/contract/damage"
+	"kai/node/internal/cluster/membership"
+	"kai/node/internal/storage/damage"
 	"kai/node/internal/storage/medium"
-	"kai/node/membership"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	mathrand "math/rand/v2"
 	"path/filepath"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 const identityFormat = 1

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/membership"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 )
 
 func mustOpen(t *testing.T, dir string) Identity {

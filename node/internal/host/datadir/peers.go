@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"kai/node/membership"
+	"kai/node/internal/cluster/membership"
 )
 
 // MayHavePeers reports whether the node in dir has ever met another one, or its files cannot rule that out. It changes

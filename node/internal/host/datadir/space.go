@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 // stallLimit is how long the disk may be unresponsive before the node declines partitions. It exceeds the delays of a

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/testwait"
-	"kai/node/store"
 )
 
 func TestSetAside(t *testing.T) {

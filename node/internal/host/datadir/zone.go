@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/discovery"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 const zoneTimeout = 15 * time.Second

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kai/node/internal/base/secure"
 	"kai/node/internal/host/config"
-	"kai/node/internal/security/secure"
 )
 
 // ownCertificate is the operator's certificate that a node presents. It follows its files, but only to a certificate

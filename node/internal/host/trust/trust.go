@@ -13,8 +13,8 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/secure"
 	"kai/node/internal/host/config"
-	"kai/node/internal/security/secure"
 )
 
 // Credentials protect a node's peer and gossip ports. The zero value protects nothing.

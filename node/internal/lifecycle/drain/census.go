@@ -3,9 +3,9 @@ package drain
 import (
 	"context"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 // census is a survey in which a draining node counts as leaving. A node that is stopping takes none, because a survey

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 // A claim for the old disks ends a hibernation, and a request cannot be taken back once it is sent. A stop that read

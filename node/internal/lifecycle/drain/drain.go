@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 )
 
 // Drainer carries out drains and stops. It is safe for concurrent use.

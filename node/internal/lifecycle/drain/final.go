@@ -12,9 +12,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 // listedPartitions bounds the partition numbers in one log line.

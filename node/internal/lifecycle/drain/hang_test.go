@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/memstore"
-	"kai/node/store"
 )
 
 // A disk that responds again ends only the drain that its hang began.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 // Hibernating reports whether the node is suspended for a hibernation, complete or not.

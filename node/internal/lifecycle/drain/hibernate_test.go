@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // A node can be ready before gossip has delivered the slots of its peers.

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/cluster"
 )
 
 // Options configures a Drainer. Every function is required.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 var errCannotHibernate = errors.New("too few replicas were running, voting and set to hibernate (KAI_HIBERNATE)")

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 func TestFullPeerIsNoProof(t *testing.T) {

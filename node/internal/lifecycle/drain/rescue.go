@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 // spares lists the other nodes to which gossip says that a partition can move.

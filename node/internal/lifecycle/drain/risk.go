@@ -3,9 +3,9 @@ package drain
 import (
 	"slices"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 // risk is what one survey means for the partitions.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 // PeersServe reports whether the cluster has kept running without this node, as in a rolling restart. Some peer must

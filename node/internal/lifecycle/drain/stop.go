@@ -9,8 +9,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 )
 
 const (

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/contract/field"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
 )
 
 // The items of the reply to a field.Survey are:

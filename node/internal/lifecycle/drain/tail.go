@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // tailAttempts bounds the tries to record the log's tail. A later one may find more nodes suspended.

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/contract/field"
-	"kai/node/message"
-	"kai/node/placement"
-	"kai/node/quorum"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
 )
 
 const drainTimeout = 30 * time.Second

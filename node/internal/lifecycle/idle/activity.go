@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/contract/session"
+	"kai/node/internal/replication/session"
 	"kai/node/record"
 )
 

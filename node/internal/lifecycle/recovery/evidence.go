@@ -10,8 +10,8 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // checkLost returns nil if s and gossip show that the generation cannot regain its quorums. ahead is how much of the

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // The fleet simulation covers the other rules. Its cloud never fails.

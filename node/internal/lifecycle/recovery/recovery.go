@@ -16,9 +16,9 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
-	"kai/node/ring"
 )
 
 const (

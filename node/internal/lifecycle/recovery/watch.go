@@ -10,10 +10,10 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/replicas"
-	"kai/node/placement"
-	"kai/node/ring"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/replication/replicas"
 )
 
 // rollCallAge is the age at which calls and answers are deleted. A node looks for such once in tidyEvery.

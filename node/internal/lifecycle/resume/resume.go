@@ -11,10 +11,10 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/contract/replicas"
-	"kai/node/membership"
-	"kai/node/ring"
+	"kai/node/internal/cluster/membership"
+	"kai/node/internal/replication/replicas"
 )
 
 // ErrStopped means that the node is stopping and may exit at once, because no registered cluster depends on it.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"kai/node/console"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 // Abandon ends the node before its generation is sealed, because an unattended recovery has been decided. When it

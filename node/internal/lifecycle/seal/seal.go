@@ -22,9 +22,9 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 // metaName is where a durable state is stored. An empty value means open.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 // machine is a node's disk, replica and bucket.

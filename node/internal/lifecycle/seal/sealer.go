@@ -11,8 +11,8 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 )
 
 // settleConcurrency is how many partitions Settle compares at once.

@@ -8,7 +8,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 // suspensionFormat is stored in place of a seal state, so that a build without hibernation refuses to start.

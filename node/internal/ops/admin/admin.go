@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 // Topology reports and repairs partition placement. *topology.Topology implements it.

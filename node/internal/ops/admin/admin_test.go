@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/placement"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/placement"
 )
 
 func TestQuorumInOneZoneIsLogged(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/ops/query"
-	"kai/node/memcache"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/frontend/memcache"
 )
 
 const (

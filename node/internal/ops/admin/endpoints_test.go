@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/ops/query"
-	"kai/node/message"
-	"kai/node/quorum"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/message"
 )
 
 // listingNode is a node's Endpoints, and the link on which other nodes query it.

@@ -4,11 +4,11 @@ import (
 	"fmt"
 
 	"kai/node/console"
-	"kai/node/internal/data/slow"
-	"kai/node/internal/data/timekeeper"
-	"kai/node/internal/data/topology"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/slow"
+	"kai/node/internal/cluster/timekeeper"
+	"kai/node/internal/cluster/topology"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 // Status implements console.Source. While partitions move, it asks the other nodes for their progress.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/replication/replicas"
 )
 
 // WatchZones logs a warning each minute while a quorum depends on one zone, until ctx ends. The AWS module's alarm

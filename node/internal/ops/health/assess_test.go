@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 var now = time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)

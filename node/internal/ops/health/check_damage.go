@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"kai/node/console"
-	"kai/node/internal/contract/damage"
+	"kai/node/internal/storage/damage"
 )
 
 // Damage describes the partitions of which a node's disk has lost or corrupted records.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/repair"
+	"kai/node/internal/replication/repair"
 )
 
 func TestPurgingNamesCauseAndFix(t *testing.T) {

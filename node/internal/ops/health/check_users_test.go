@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/ops/query"
+	"kai/node/internal/cluster/query"
 )
 
 func TestUsersAreSummedAndNamed(t *testing.T) {

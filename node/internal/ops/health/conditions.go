@@ -2,8 +2,8 @@ package health
 
 import (
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 // recordConditions records which nodes have become slow or unready in a survey, and which have recovered. It compares

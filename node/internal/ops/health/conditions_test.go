@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 // ailing is the lifecycle of a member that a test can make unready.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/ops/query"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
 )
 
 func flushEvent(restoreTime string) console.Event {

@@ -8,8 +8,8 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/oneline"
-	"kai/node/internal/ops/query"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
 )
 
 const (

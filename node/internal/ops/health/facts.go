@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 // Report is a node's answer to the health query. Releases exchange it, so fields may be added but never changed.

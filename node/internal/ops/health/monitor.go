@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/query"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/query"
-	"kai/node/ring"
 )
 
 const (

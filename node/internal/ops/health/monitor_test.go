@@ -15,14 +15,14 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/histogram"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/frontend/memcache"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/query"
-	"kai/node/memcache"
-	"kai/node/message"
-	"kai/node/placement"
-	"kai/node/quorum"
-	"kai/node/ring"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/message"
 )
 
 // fleet is a cluster of real monitors and query services on a fake network.

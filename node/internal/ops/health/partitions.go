@@ -5,9 +5,9 @@ import (
 	"math"
 
 	"kai/node/console"
-	"kai/node/internal/contract/damage"
-	"kai/node/internal/contract/replicas"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/storage/damage"
 )
 
 // partitionState orders the states of a partition from the best to the worst.

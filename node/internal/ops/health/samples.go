@@ -10,7 +10,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/histogram"
-	"kai/node/memcache"
+	"kai/node/internal/frontend/memcache"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/ops/query"
+	"kai/node/internal/cluster/query"
 )
 
 func TestFailuresBeforeTheBootstrapAreNoFinding(t *testing.T) {

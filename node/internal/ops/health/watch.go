@@ -9,8 +9,8 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/lifecycle"
-	"kai/node/ring"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 
-	"kai/node/internal/ops/query"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 const (

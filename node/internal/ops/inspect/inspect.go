@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/hotkeys"
-	"kai/node/internal/ops/query"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/frontend/hotkeys"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // Replica is the local replica. *replica.Replica implements it.

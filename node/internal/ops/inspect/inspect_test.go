@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/ops/hotkeys"
-	"kai/node/internal/ops/query"
-	"kai/node/message"
-	"kai/node/quorum"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/frontend/hotkeys"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // fakeNode is a replica and the link to it. It panics at any message that could change a record.

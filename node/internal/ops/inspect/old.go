@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/contract/field"
-	"kai/node/internal/contract/replicas"
-	"kai/node/internal/ops/query"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/replication/replicas"
+	"kai/node/internal/wire/field"
+	"kai/node/internal/wire/message"
 )
 
 // oldTimeout bounds all reads from replicas of release 2f1a035, one of which may bring a value.

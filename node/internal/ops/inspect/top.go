@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/ops/hotkeys"
-	"kai/node/internal/ops/query"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/frontend/hotkeys"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"kai/node/console"
-	"kai/node/flight"
-	"kai/node/internal/ops/query"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/wire/flight"
 )
 
 const (

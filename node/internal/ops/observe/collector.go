@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"kai/node/console"
-	"kai/node/memcache"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/frontend/memcache"
+	"kai/node/internal/storage/store"
 )
 
 // collector implements prometheus.Collector.

@@ -5,8 +5,8 @@ import (
 
 	"go.opentelemetry.io/otel/codes"
 
-	"kai/node/flight"
-	"kai/node/message"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
 

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/clock"
-	"kai/node/flight"
+	"kai/node/internal/base/clock"
 	"kai/node/internal/test/testwait"
-	"kai/node/message"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
 	"kai/telemetry"
 )

@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
-	"kai/node/flight"
-	"kai/node/memcache"
-	"kai/node/quorum"
+	"kai/node/internal/frontend/memcache"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/flight"
 	"kai/node/record"
 )
 

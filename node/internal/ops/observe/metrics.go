@@ -14,17 +14,17 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/limits"
-	"kai/node/internal/data/admission"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/frontend/admission"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/ops/health"
-	"kai/node/membership"
-	"kai/node/peer"
-	"kai/node/placement"
-	"kai/node/quorum"
-	"kai/node/repair"
-	"kai/node/replica"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/replication/repair"
+	"kai/node/internal/replication/replica"
+	"kai/node/internal/storage/store"
+	"kai/node/internal/wire/peer"
 )
 
 // Clients is the memcache server's statistics.

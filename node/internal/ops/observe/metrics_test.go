@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/replication/repair"
+	"kai/node/internal/replication/replica"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/reference"
-	"kai/node/placement"
-	"kai/node/quorum"
-	"kai/node/repair"
-	"kai/node/replica"
-	"kai/node/store"
 )
 
 func TestMetricsReference(t *testing.T) {

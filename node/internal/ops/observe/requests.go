@@ -8,10 +8,10 @@ import (
 	"fmt"
 
 	"kai/node/console"
-	"kai/node/flight"
-	"kai/node/message"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 var (

@@ -13,15 +13,15 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
 
-	"kai/node/clock"
-	"kai/node/flight"
-	"kai/node/internal/contract/caller"
-	"kai/node/internal/contract/tracing"
-	"kai/node/internal/ops/query"
-	"kai/node/message"
-	"kai/node/quorum"
+	"kai/node/internal/base/caller"
+	"kai/node/internal/base/clock"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
+	"kai/node/internal/wire/tracing"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // runTracers runs the tracers of an origin and a coordinator. stop waits for their last spans.

@@ -16,10 +16,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"kai/node/console"
-	"kai/node/flight"
-	"kai/node/internal/contract/tracing"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
+	"kai/node/internal/wire/tracing"
 )
 
 // partSpan exports this replica's part in a request that another node coordinated.

@@ -14,9 +14,9 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
 
-	"kai/node/flight"
-	"kai/node/message"
-	"kai/node/peer"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
+	"kai/node/internal/wire/peer"
 	"kai/node/record"
 )
 

@@ -3,7 +3,7 @@ package observe
 import (
 	"strconv"
 
-	"kai/node/store"
+	"kai/node/internal/storage/store"
 )
 
 // Stats emits the node's lines of the memcache stats command.

@@ -13,10 +13,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
 
-	"kai/node/flight"
-	"kai/node/message"
-	"kai/node/peer"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
+	"kai/node/internal/wire/peer"
 )
 
 const (

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/flight"
 	"kai/node/internal/base/beat"
-	"kai/node/internal/ops/query"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
 )
 
 // A forwarded request that was not sampled is recorded on two nodes, and each decides by itself, when its own part

@@ -9,8 +9,8 @@ import (
 	"unsafe"
 
 	"kai/node/console"
-	"kai/node/flight"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/wire/flight"
 )
 
 const (

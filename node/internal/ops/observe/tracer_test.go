@@ -13,15 +13,15 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"kai/node/clock"
 	"kai/node/console"
-	"kai/node/flight"
-	"kai/node/internal/ops/query"
-	"kai/node/message"
-	"kai/node/peer"
-	"kai/node/quorum"
+	"kai/node/internal/base/clock"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/query"
+	"kai/node/internal/replication/quorum"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
+	"kai/node/internal/wire/peer"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // heldQueue is an exporter's queue whose collector never answers.

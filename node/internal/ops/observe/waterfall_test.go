@@ -11,9 +11,9 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
 
-	"kai/node/flight"
-	"kai/node/message"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/wire/flight"
+	"kai/node/internal/wire/message"
 )
 
 func attributeOf(s sdktrace.ReadOnlySpan, key string) string {

@@ -13,7 +13,7 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 
-	"kai/node/internal/base/bitflip"
+	"kai/node/internal/storage/bitflip"
 	"kai/node/internal/storage/medium"
 )
 

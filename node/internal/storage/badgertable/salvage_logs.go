@@ -13,7 +13,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"kai/node/durable"
-	"kai/node/internal/base/bitflip"
+	"kai/node/internal/storage/bitflip"
 	"kai/node/internal/storage/medium"
 )
 

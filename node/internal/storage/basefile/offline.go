@@ -3,7 +3,7 @@ package basefile
 import (
 	"fmt"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // ListedSizes returns the lengths of the files in a result of Set.List, by their names, without opening them.

@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 const (

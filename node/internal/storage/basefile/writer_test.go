@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // heldDisk counts the writes that have begun, and holds them until release is closed.

@@ -2,7 +2,7 @@
 // change index on the disk, so that a snapshot finds the changed keys however many there are.
 //
 // Nothing here is synced, and any entry may be dropped. A reader undoes entries until a leaf has an earlier sum, and
-// does not reach that sum if one is missing (../../../repair/DESIGN.md, "Change index").
+// does not reach that sum if one is missing (../../replication/repair/DESIGN.md, "Change index").
 package changelog
 
 import (
@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/sliced"
-	"kai/node/ring"
 )
 
 // File holds a range of the log. Closing it frees its space.

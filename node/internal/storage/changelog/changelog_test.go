@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 const (

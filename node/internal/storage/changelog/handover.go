@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // savedFile describes a file for the next run. The last one has no file, and marks the end of the sequence.

@@ -12,7 +12,7 @@ import (
 	"io/fs"
 	"math"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 // File is one of Files.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
 )
 
 func check(t *testing.T, err error) {

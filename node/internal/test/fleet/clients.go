@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/internal/test/fleet/simnet"
 )

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/test/fleet/history"
-	"kai/node/ring"
 )
 
 // clocksSettle is how long after a correction of the clocks the nodes may need to follow it.

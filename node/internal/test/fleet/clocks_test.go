@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/data/timekeeper"
+	"kai/node/internal/cluster/timekeeper"
 	"kai/node/internal/member"
 	"kai/node/internal/test/mutant"
-	"kai/node/ring"
 )
 
 // clockMutant undoes one rule about clocks. The story must then fail with the symptom.

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/test/fleet/simbucket"
-	"kai/node/ring"
 )
 
 // meter counts the nodes' requests to the bucket.

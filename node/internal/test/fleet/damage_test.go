@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/ring"
 )
 
 // deletedColdKeys is the number of cold keys that the upper layer of the damaged snapshot deletes.

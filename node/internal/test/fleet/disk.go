@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/contract/damage"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/datadir"
+	"kai/node/internal/storage/damage"
 	"kai/node/internal/storage/handover"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/memstore"
-	"kai/node/membership"
-	"kai/node/ring"
-	"kai/node/store"
 )
 
 var errDisk = errors.New("input/output error")

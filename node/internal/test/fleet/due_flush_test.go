@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // In these stories a seal could drop a delayed flush. It may do so only if a replacement of the flush can be lost.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/upgrade"
 )
 
 // An episode ends with the group at its desired size. It sets beyond if it has exceeded what Kai promises to survive

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/readguard"
+	"kai/node/internal/frontend/readguard"
 )
 
 // In these stories a page takes a failed read for a miss, connects anew as libmemcached does, and stores its key.

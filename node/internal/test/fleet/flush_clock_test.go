@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/timekeeper"
-	"kai/node/ring"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/timekeeper"
 )
 
 // wrongClockRestart restarts a machine with a wrong clock while a flush is pending. Its node exchanges flush states for

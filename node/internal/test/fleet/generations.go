@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/test/fleet/history"
-	"kai/node/ring"
 )
 
 // This file is the referee's view of successive generations, and of unattended recoveries.

@@ -12,8 +12,8 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/test/fleet/history"
-	"kai/node/membership"
 )
 
 // In these stories the next generation needs six machines, two in each zone, although KAI_BOOTSTRAP_EXPECT is three.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // The clients do not know the cold keys, so only the story writes them.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/test/fleet/simbucket"
-	"kai/node/membership"
 )
 
 // In these stories nodes cannot read the seal of their generation.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/storage/basefile"
-	"kai/node/ring"
 )
 
 // tune lets a node serve while it loads, however little data there is, if the plan says so.

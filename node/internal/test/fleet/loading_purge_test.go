@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/cluster"
 )
 
 // In these stories one founder has loaded nothing when the others are ready to purge. Its pin on the initial snapshot

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/contract/damage"
-	"kai/node/ring"
-	"kai/node/store"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/storage/damage"
+	"kai/node/internal/storage/store"
 )
 
 // loseRows removes about a third of the records from the machine's table, as a failed compaction would.

@@ -11,9 +11,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
-	"kai/node/membership"
 )
 
 // restartDelay is how long a machine's supervisor waits before it restarts a node that has failed.

@@ -10,9 +10,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/internal/test/fleet/simbucket"
-	"kai/node/membership"
 )
 
 // In these stories a node starts with the wrong bucket, or after its generation has ended.

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/member"
-	"kai/node/ring"
 )
 
 var (

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/placement"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/member"
-	"kai/node/placement"
-	"kai/node/ring"
 )
 
 // The referee looks inside the nodes and the bucket. It judges a run, and never tells the group what to do next.

@@ -8,16 +8,16 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/keyspace"
-	"kai/node/internal/data/timekeeper"
-	"kai/node/internal/data/topology"
-	"kai/node/internal/data/upgrade"
+	"kai/node/internal/cluster/membership"
+	"kai/node/internal/cluster/timekeeper"
+	"kai/node/internal/cluster/topology"
+	"kai/node/internal/cluster/upgrade"
+	"kai/node/internal/frontend/keyspace"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
+	"kai/node/internal/replication/repair"
 	"kai/node/internal/test/mutant"
-	"kai/node/membership"
-	"kai/node/peer"
-	"kai/node/repair"
+	"kai/node/internal/wire/peer"
 )
 
 const day = 24 * time.Hour

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/test/mutant"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // These tests retell, step by step, what random plans have found.

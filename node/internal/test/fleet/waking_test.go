@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/cluster/membership"
 	"kai/node/internal/test/fleet/simbucket"
-	"kai/node/membership"
 )
 
 // These stories send a request as soon as a starting node's port is open, as a platform that has woken it does.

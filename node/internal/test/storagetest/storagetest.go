@@ -6,10 +6,10 @@ import (
 	"context"
 	"errors"
 
-	"kai/node/internal/contract/damage"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/basefile"
+	"kai/node/internal/storage/damage"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 type completion = interface{ Committed(error) }

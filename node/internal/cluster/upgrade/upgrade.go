@@ -1,0 +1,261 @@
+// Package upgrade keeps the cluster version, which decides what formats and operations the nodes may use.
+package upgrade
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
+)
+
+// Version is a set of formats and operations. Each includes the earlier ones; docs/upgrading.md lists them.
+type Version uint8
+
+const (
+	// V1 is what release 2f1a035 knows.
+	V1 Version = iota + 1
+	// V2 is what release d30f2ac knows.
+	V2
+	// V3 adds what an unattended group needs, such as flushes with a fixed time.
+	V3
+	// V4 deletes the decisions of past moves, because its replicas refuse to decide them again. Its nodes also
+	// mark their roll calls in the bucket, and leave large values out of touches.
+	V4
+	// V5 lets the origin of a forwarded write count the replicas' votes.
+	V5
+	// V6 sends the time of arrival with each write, so that a late one can yield to a newer one.
+	V6
+
+	// Latest is the highest version that this build supports.
+	Latest = V6
+)
+
+const (
+	// metaName holds one byte, the version minus one. Release d30f2ac stores 0 or 1 there.
+	metaName     = "upgraded"
+	pollInterval = 100 * time.Millisecond
+	// restInterval replaces pollInterval while the version is Latest and the view does not change.
+	restInterval = time.Second
+	// meetLimit bounds Meet. Gossip needs well under a second.
+	meetLimit = 5 * time.Second
+)
+
+// Tracker follows the cluster version. It is at V1 until Watch is called.
+//
+// The version rises to the highest one that all nodes support and no node's hold forbids. It falls only while a node
+// of an earlier release is present: a hold never lowers it.
+type Tracker struct {
+	state atomic.Pointer[State]
+	seen  atomic.Uint32 // the highest Version that this process has had or heard of: see CheckSent
+}
+
+// State is the cluster version as one node sees it.
+type State struct {
+	Version Version
+	// Held lists the nodes whose hold keeps Version below Latest. Waiting lists those that do not support a higher
+	// version, or whose release is unknown.
+	Held, Waiting []ring.NodeID
+}
+
+// State returns the current state. The caller must not change its slices.
+func (t *Tracker) State() State {
+	if s := t.state.Load(); s != nil {
+		return *s
+	}
+	return State{Version: V1}
+}
+
+// Reached returns a function that reports whether the cluster version is v or later.
+func (t *Tracker) Reached(v Version) func() bool {
+	return func() bool { return t.State().Version >= v }
+}
+
+// Membership is the gossip layer.
+type Membership interface {
+	View() *ring.View
+	// Changed returns a channel that is closed at the next change of the view.
+	Changed() <-chan struct{}
+	SetClusterVersion(uint8)
+}
+
+// Options are the parts of a bootstrapped node that a Tracker watches.
+type Options struct {
+	// Hold is the version beyond which this node does not let the cluster rise, or 0.
+	Hold       Version
+	Table      cluster.Table
+	Membership Membership
+	Meta       cluster.Meta
+	Logger     *slog.Logger
+	// Poll is the pause between two decisions. The default is 100 ms.
+	Poll time.Duration
+}
+
+// Meet waits until gossip has told a new node the release of every replica, or for a few seconds. A founder may learn
+// of the founding first, and would then load the whole snapshot before it serves, as version 1 requires.
+func Meet(ctx context.Context, o Options) {
+	if stored, err := o.Meta.Meta(metaName); err != nil || len(stored) > 0 {
+		return // Watch reports the error
+	}
+	ctx, cancel := context.WithTimeout(ctx, meetLimit)
+	defer cancel()
+	w, unheard := watcher{Options: o}, func(n standing) bool { return n.supports == 0 }
+	for ctx.Err() == nil && slices.ContainsFunc(w.relevantNodes(), unheard) {
+		beat.Sleep(ctx, cmp.Or(o.Poll, pollInterval))
+	}
+}
+
+// Watch sets the version from the disk and the current view, and returns the task that keeps it current.
+func (t *Tracker) Watch(o Options) (run func(context.Context) error, err error) {
+	stored, err := o.Meta.Meta(metaName)
+	if err != nil {
+		return nil, fmt.Errorf("reading the cluster version: %w", err)
+	}
+	w := &watcher{Options: o, tracker: t, stored: V1}
+	if len(stored) == 1 {
+		w.stored = Version(min(stored[0], uint8(Latest-1))) + 1
+	}
+	w.set(w.decide(w.stored))
+	return w.run, nil
+}
+
+type watcher struct {
+	Options
+	tracker *Tracker
+	stored  Version
+}
+
+func (w *watcher) run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		changed := w.Membership.Changed()
+		w.set(w.decide(w.tracker.State().Version))
+		v := w.tracker.State().Version
+		if v != w.stored && cluster.PutMeta(ctx, w.Meta, metaName, []byte{byte(v - 1)}) == nil {
+			w.stored = v // otherwise the next turn tries again
+		}
+		// At Latest the version can only fall, which a change of the view announces.
+		if v == Latest {
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			case <-beat.Next(restInterval):
+				continue
+			}
+		}
+		beat.Sleep(ctx, cmp.Or(w.Poll, pollInterval))
+	}
+	return nil
+}
+
+func (w *watcher) set(s State) {
+	old := w.tracker.State().Version
+	w.tracker.see(s.Version) // before any gate can open
+	first := w.tracker.state.Swap(&s) == nil
+	if !first && s.Version == old {
+		return
+	}
+	w.Membership.SetClusterVersion(uint8(s.Version))
+	switch {
+	case s.Version < old:
+		w.Logger.Warn("a node runs an earlier release, so new formats and operations are off; upgrade or remove it",
+			"cluster_version", s.Version, "nodes", s.Waiting)
+	case s.Version == Latest:
+		w.Logger.Info("all nodes are upgraded", "cluster_version", s.Version)
+	default:
+		w.Logger.Info("cluster version is set", "cluster_version", s.Version, "supported", Latest)
+	}
+	if w.Hold != 0 && s.Version > w.Hold {
+		w.Logger.Warn("the cluster is already past KAI_HOLD_CLUSTER_VERSION, which cannot lower its version; "+
+			"remove or raise the setting", "cluster_version", s.Version, "hold", w.Hold)
+	}
+}
+
+// decide returns the state that follows from the view. reached is the version that this node has seen before.
+func (w *watcher) decide(reached Version) State {
+	// supported is what every node can use. allowed is how far the version may rise.
+	supported, allowed := Latest, Latest
+	nodes := w.relevantNodes()
+	for _, n := range nodes {
+		if n.supports != 0 {
+			supported = min(supported, n.supports)
+		}
+		allowed = min(allowed, max(n.supports, V1), n.hold)
+		reached = max(reached, n.reached)
+	}
+	s := State{Version: min(supported, max(allowed, reached))}
+	for _, n := range nodes {
+		switch {
+		case s.Version == Latest:
+		case n.supports <= s.Version:
+			s.Waiting = append(s.Waiting, n.id)
+		case n.hold <= s.Version:
+			s.Held = append(s.Held, n.id)
+		}
+	}
+	return s
+}
+
+// standing is what one node contributes to the cluster version.
+type standing struct {
+	id ring.NodeID
+	// supports is 0 for a replica that this process has never heard from. It may run any release, so the version
+	// cannot rise, but one that this node or a live peer has seen before stays in effect.
+	supports Version
+	hold     Version // Latest for none
+	reached  Version // 0 unless the node is alive
+}
+
+// relevantNodes returns this node, the live nodes and the replicas that are down.
+func (w *watcher) relevantNodes() []standing {
+	view := w.Membership.View()
+	all := []standing{{id: view.Self, supports: Latest, hold: orLatest(w.Hold)}}
+	listed := map[ring.NodeID]bool{view.Self: true}
+	for _, n := range view.Nodes {
+		if !listed[n.ID] && n.PeerAddr != "" && (n.Alive || cluster.Held(w.Table, n.ID) > 0) {
+			all, listed[n.ID] = append(all, gossiped(n)), true
+		}
+	}
+	for _, c := range cluster.Configurations(w.Table) {
+		for _, members := range [][]ring.NodeID{c.Members, c.Next} {
+			for _, id := range members {
+				if !listed[id] {
+					all, listed[id] = append(all, standing{id: id, hold: Latest}), true
+				}
+			}
+		}
+	}
+	return all
+}
+
+func gossiped(n ring.NodeInfo) standing {
+	s := standing{
+		id: n.ID, supports: Version(n.MaxClusterVersion), hold: orLatest(Version(n.HoldClusterVersion)),
+		reached: Version(n.ClusterVersion),
+	}
+	if s.supports == 0 { // the releases before V3 gossip two flags instead
+		s.supports = V1
+		if n.Extended {
+			s.supports = V2
+		}
+		if n.Upgraded {
+			s.reached = V2
+		}
+	}
+	if !n.Alive {
+		s.reached = 0
+	}
+	return s
+}
+
+func orLatest(hold Version) Version {
+	if hold == 0 {
+		return Latest
+	}
+	return hold
+}

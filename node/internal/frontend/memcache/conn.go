@@ -1,0 +1,207 @@
+package memcache
+
+import (
+	"errors"
+	"net"
+	"syscall"
+
+	"kai/node/internal/base/caller"
+	"kai/node/internal/frontend/users"
+	"kai/node/internal/replication/session"
+	"kai/node/record"
+)
+
+// conn is one client connection, served by one goroutine. Its fields belong to that goroutine unless their comments or
+// types say otherwise.
+type conn struct {
+	server   *Server
+	owner    *listening
+	life     life
+	presence presence
+	patience patience
+	socket   socket
+	trust    trust
+	client   net.Addr // see Options.Client; may be nil
+
+	*work // nil while idle
+	parser
+	long *longGet // nil unless a line longer than maxLine is being read or answered
+	hold hold
+
+	footprint footprint
+
+	session session.Session
+	caller  caller.Caller
+	waking  waking
+	arrival arrival
+	arrived arrived
+	uses    features
+	group   groupMode
+
+	access     *access        // nil without Options.Security
+	restricted *users.User    // nil if the client may do everything
+	account    *users.Account // nil until a login
+
+	// from is where in out the reply to a retrieval begins; below 0: some of it has been written.
+	from int
+	// expect estimates the bytes of a value that a get will return: see getLimit.
+	expect int
+	gets   int // keys that the batch looks up
+	held   int // about the bytes that the Store keeps until the next Execute
+
+	totals  *shard
+	counts  [numBatched]uint64 // since the last add to totals
+	profile profile            // guarded by Server.mu
+}
+
+// features records what the client has used so far, which changes how its later commands are treated.
+type features struct {
+	noreply     bool // a noreply operation: the client may close without reading, and still expects it to be applied
+	followUp    bool // a command that may need followUp
+	quorumReads bool // kai_bulk: every read asks a quorum; measure also sets it for its own read
+	// failedMultiGet: a key of the current binary multi-get has failed, and libmemcached drops the replies behind it.
+	failedMultiGet bool
+}
+
+func newConn(s *Server, nc net.Conn) *conn {
+	c := &conn{server: s, expect: expectAtFirst, totals: &s.totals[0]}
+	c.life.state = stateServing
+	c.socket = newSocket(nc, &c.hold)
+	c.waking.storeStarted = s.opt.AwaitStart == nil
+	return c
+}
+
+// keptEach is about what the Store keeps of an operation beside its value.
+const keptEach = 1 << 10
+
+// releaseValues frees the session's last results if they are large, so that an idle client does not pin them.
+func (c *conn) releaseValues() {
+	large := c.held >= direct || c.held > 0 && c.server.memory.crowded()
+	if large && c.session != nil { // there is none if every command was refused
+		c.session.Release()
+	}
+	c.held = 0
+}
+
+// flush writes the reply buffer. It reports false when the client is gone.
+func (c *conn) flush() bool {
+	if len(c.out) == 0 || c.hold.deferReply {
+		c.addCounts()
+		return true
+	}
+	ok := c.write(c.out)
+	c.from -= len(c.out)
+	c.out = c.out[:0]
+	return ok
+}
+
+func (c *conn) write(b []byte) bool {
+	c.reportReply()
+	c.beforeWrite(len(b))
+	n, err := c.socket.send(b, nil)
+	c.afterWrite(n)
+	c.counts[bytesWritten] += uint64(n)
+	c.addCounts()
+	return err == nil || c.survives(err)
+}
+
+// writeWith writes the reply buffer and v behind it, without copying v.
+func (c *conn) writeWith(v []byte) bool {
+	c.reportReply()
+	c.beforeWrite(len(c.out) + len(v))
+	n, err := c.socket.send(c.out, v)
+	c.afterWrite(n)
+	c.from -= len(c.out)
+	c.out = c.out[:0]
+	c.counts[bytesWritten] += uint64(n)
+	return err == nil || c.survives(err)
+}
+
+// survives records a failed write and reports whether the connection continues without replies. It does if the client
+// has closed its socket, because the writes that it has sent are still carried out.
+func (c *conn) survives(err error) bool {
+	if c.socket.writeErr == nil {
+		c.socket.writeErr = err
+		c.countStall(err)
+	}
+	return errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
+}
+
+func (c *conn) close() {
+	c.countLeft()
+	if c.footprint.dropped.Load() {
+		c.refused(causeOverloaded, "a connection was reset, because its unread input did not fit in memory", false)
+	}
+	if c.long != nil {
+		c.releaseLongGet()
+	}
+	c.socket.releaseBacklog()
+	c.server.order.leave(c)
+	c.addCounts()
+	c.chargeTo(nil, 0) // before the client can see the end and connect again
+	c.reportEnd()
+	c.hangUp()
+	if c.access != nil {
+		c.unwatch()
+	}
+	c.socket.nc.Close()
+	if c.session != nil {
+		c.session.Close()
+	}
+	if c.work != nil {
+		c.putWork()
+	}
+	c.noteIdle()
+}
+
+// op appends an operation to the batch and its place in the order of replies. Every operation of every protocol
+// enters here, so this is where one is permitted or refused.
+func (c *conn) op(op record.Op, e entry) {
+	if c.restricted != nil && !c.permit(&op, &e) {
+		return
+	}
+	if c.maxExpiry() != 0 && !c.limitExpiry(&op, &e) || c.account != nil && !c.withinLimits(&op, &e) {
+		c.noteRefusedRead(&op, &e)
+		return
+	}
+	if !c.waking.storeStarted {
+		c.awaitStore() // the cluster version is unknown until then
+	}
+	if needsUpgrade(&op) && !c.server.opt.Upgraded() {
+		c.say(lineNotUpgraded, false)
+		return
+	}
+	if op.Kind == record.Set && !e.noreply && c.mayOnlyCreate(op.Key) {
+		op.Kind, e.onlyCreates = record.Add, true
+	}
+	c.uses.noreply = c.uses.noreply || e.noreply
+	c.ops = append(c.ops, op)
+	c.entries = append(c.entries, e)
+}
+
+// needsUpgrade reports whether older nodes could not execute op. A read that only asks for the expiry is decided on
+// this node.
+func needsUpgrade(op *record.Op) bool {
+	return op.Extended() && (op.Kind != record.Get || op.Mode != record.Describe)
+}
+
+// say appends a fixed reply line to the batch, and counts it if it is a refusal. With noreply the entry is empty: it
+// still separates the commands around it.
+func (c *conn) say(line string, noreply bool) {
+	if k, ok := causeOf(line, noreply); ok {
+		c.refused(k, line, noreply)
+	}
+	if noreply {
+		line = ""
+	}
+	c.reply(line)
+}
+
+// reply appends a fixed reply line to the batch, in the connection's protocol.
+func (c *conn) reply(line string) {
+	if c.protocol == protocolBinary {
+		c.entries = append(c.entries, c.binaryEntry(line))
+	} else {
+		c.entries = append(c.entries, entry{text: line})
+	}
+}
