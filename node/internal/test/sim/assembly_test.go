@@ -48,7 +48,7 @@ func componentImports(file *ast.File) map[string]bool {
 		path := strings.Trim(spec.Path.Value, `"`)
 		name := filepath.Base(path)
 		if !strings.HasPrefix(path, "kai/node/") ||
-			slices.Contains([]string{"member", "record", "store", "basefile"}, name) {
+			slices.Contains([]string{"member", "record", "store", "memstore", "basefile"}, name) {
 			continue // the store and its files are part of the environment
 		}
 		if spec.Name != nil {
