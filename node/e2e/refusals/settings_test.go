@@ -6,13 +6,16 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"kai/node/internal/base/secure"
 	"kai/node/internal/host/config"
@@ -276,4 +279,23 @@ func TestValuesInAdviceAreAccepted(t *testing.T) {
 		}
 	}
 	t.Logf("%d values", tried)
+}
+
+func TestDataAtALiteralPathIsMoved(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	if err := os.CopyFS(dir+" ", fstest.MapFS{"node.json": {Data: []byte("{}")}}); err != nil {
+		t.Fatal(err)
+	}
+	setting := "KAI_DATA_DIR=" + dir + " "
+	refusal := fmt.Sprint(load(setting))
+	if err := says("there is data at the literal path").check(refusal); err != nil {
+		t.Fatal(err)
+	}
+	_, command, _ := strings.Cut(refusal, "move the data: ")
+	if out, err := exec.CommandContext(t.Context(), "sh", "-c", command).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", command, err, out)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil || load(setting) != nil {
+		t.Errorf("after %s: %v, and %v", command, err, load(setting))
+	}
 }
