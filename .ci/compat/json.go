@@ -69,7 +69,7 @@ func optionalFields(all []*types.Package) map[string]bool {
 
 // addType records how encoding/json represents t. outer holds the enclosing types and ends recursion.
 func (f facts) addType(path string, t types.Type, outer []types.Type) {
-	if slices.Contains(outer, t) || len(outer) > 8 {
+	if t = types.Unalias(t); slices.Contains(outer, t) || len(outer) > 8 {
 		return
 	}
 	outer = append(outer, t)
