@@ -21,7 +21,7 @@ type budgeted struct {
 	excess, asked *atomic.Int64
 }
 
-func startBudgeted(t *testing.T, transport string, bytes int64) budgeted {
+func startBudgeted(t *testing.T, transport string, bytes int64, prepare ...func(*Server)) budgeted {
 	o := Options{Store: trivial{make([]byte, 3000)}, ConnectionBytes: bytes}
 	var excess, asked atomic.Int64
 	o.SocketExcess = func() int64 {
@@ -34,6 +34,9 @@ func startBudgeted(t *testing.T, transport string, bytes int64) budgeted {
 	}
 	s := NewServer(o)
 	s.memory.stalledAfter = lookEvery
+	for _, f := range prepare {
+		f(s)
+	}
 	network, addr := "tcp", ""
 	if transport == "Unix" {
 		ln := listenUnix(t)
@@ -179,15 +182,16 @@ func TestTLSBuffersCountAgainstTheBudget(t *testing.T) {
 // The garbage collector can hold up every connection at the allocation of its buffers.
 func TestConnectionsAreChargedBeforeTheyAllocate(t *testing.T) {
 	const budget, clients = 4 << 20, 150
-	s := startBudgeted(t, "plaintext", budget)
 	var allocating atomic.Int32
 	collected := make(chan struct{})
 	defer close(collected)
-	s.buffers.works.New = func() any {
-		allocating.Add(1)
-		<-collected
-		return new(work)
-	}
+	s := startBudgeted(t, "plaintext", budget, func(s *Server) {
+		s.buffers.works.New = func() any {
+			allocating.Add(1)
+			<-collected
+			return new(work)
+		}
+	})
 	for range clients {
 		sendText(t, s.connect(), "get k\r\n")
 	}
