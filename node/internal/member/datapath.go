@@ -126,7 +126,7 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 	m.table.Store(d.Table)
 	founder := slices.ContainsFunc(f.Nodes, func(n ring.Node) bool { return n.ID == m.self })
 	m.clocks.Await(ctx, founder)
-	if err := m.watchVersion(ctx, d, founder); err != nil {
+	if err := m.watchVersion(d); err != nil {
 		return nil, err
 	}
 	m.wireRepair(d)

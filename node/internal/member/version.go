@@ -1,22 +1,16 @@
 package member
 
 import (
-	"context"
-
 	"kai/node/console"
 	"kai/node/internal/cluster/upgrade"
 )
 
 // watchVersion sets the cluster version and keeps it current.
-func (m *Member) watchVersion(ctx context.Context, d *DataPath, founder bool) error {
-	o := tuned(m, upgrade.Options{
-		Hold: upgrade.Version(m.cfg.HoldClusterVersion), Table: d.Table, Membership: m.membership, Meta: m.store,
-		Logger: m.log,
-	})
-	if founder && d.Founding.Snapshot != "" {
-		upgrade.Meet(ctx, o)
-	}
-	watch, err := m.upgrade.Watch(o)
+func (m *Member) watchVersion(d *DataPath) error {
+	watch, err := m.upgrade.Watch(tuned(m, upgrade.Options{
+		Supports: upgrade.Latest, Hold: upgrade.Version(m.cfg.HoldClusterVersion), Table: d.Table,
+		Membership: m.membership, Meta: m.store, Logger: m.log,
+	}))
 	d.add("cluster version", watch)
 	return err
 }

@@ -79,7 +79,7 @@ func newestFeature(q *message.Request, field string) (newest *feature) {
 func (t *Tracker) CheckSent(q *message.Request) {
 	need, err := Needs(q)
 	invariant.Check(err == nil, "upgrade: %v", err)
-	if seen := max(V1, Version(t.seen.Load())); need.Version > seen {
+	if seen := max(Oldest, Version(t.seen.Load())); need.Version > seen {
 		invariant.Check(false, "upgrade: a node at cluster version %d sends %s, which needs version %d",
 			seen, need.Reason, need.Version)
 	}

@@ -1,13 +1,11 @@
 package upgrade
 
 import (
-	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
-	"kai/node/internal/base/invariant"
 	"kai/node/internal/wire/field"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
@@ -81,33 +79,5 @@ func TestNeeds(t *testing.T) {
 		if (err != nil) != (c.want == undeclared) || err == nil && need.Version != c.want {
 			t.Errorf("%s needs %+v (%v), want version %d", name, need, err, c.want)
 		}
-	}
-}
-
-func TestCheckSent(t *testing.T) {
-	defer func(f func(string)) { invariant.Violated = f }(invariant.Violated)
-	var violated bool
-	invariant.Violated = func(string) { violated = true }
-	n := &node{}
-	w := watcher{Options: Options{Membership: n, Logger: slog.New(slog.DiscardHandler)}, tracker: &Tracker{}}
-	expect := func(when string, kind message.Kind, allowed bool) {
-		t.Helper()
-		violated = false
-		if w.tracker.CheckSent(&message.Request{Kind: kind}); violated == allowed {
-			t.Errorf("%s, a %v violates the invariant: %v", when, kind, violated)
-		}
-	}
-	expect("before the version is known", message.Read, true)
-	expect("before the version is known", message.Release, false)
-	expect("without a declaration", 0x1f, false)
-	w.set(State{Version: V3})
-	expect("at version 3", message.Release, true)
-	expect("at version 3", message.Vote, false)
-	w.set(State{Version: V2})
-	expect("after the version has fallen", message.Release, true)
-	w.tracker.NoteReceived(&message.Request{Kind: message.Accept, Origins: []byte{1}})
-	expect("after a peer has asked for votes", message.Vote, true)
-	if v := w.tracker.State().Version; v != V2 {
-		t.Errorf("a request has changed the cluster version to %d", v)
 	}
 }

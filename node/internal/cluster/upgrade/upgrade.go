@@ -19,38 +19,34 @@ import (
 type Version uint8
 
 const (
-	// V1 is what release 2f1a035 knows.
-	V1 Version = iota + 1
-	// V2 is what release d30f2ac knows.
-	V2
-	// V3 adds what an unattended group needs, such as flushes with a fixed time.
-	V3
-	// V4 deletes the decisions of past moves, because its replicas refuse to decide them again. Its nodes also
-	// mark their roll calls in the bucket, and leave large values out of touches.
-	V4
-	// V5 lets the origin of a forwarded write count the replicas' votes.
-	V5
-	// V6 sends the time of arrival with each write, so that a late one can yield to a newer one.
-	V6
-
+	// Oldest is the lowest version at which this build runs: that of release 0.7.0.
+	Oldest Version = 6
 	// Latest is the highest version that this build supports.
-	Latest = V6
+	Latest Version = 6
+)
+
+// Every cluster has reached these versions.
+const (
+	V1 Version = iota + 1
+	V2
+	V3
+	V4
+	V5
+	V6
 )
 
 const (
-	// metaName holds one byte, the version minus one. Release d30f2ac stores 0 or 1 there.
+	// metaName holds one byte, the version minus one.
 	metaName     = "upgraded"
 	pollInterval = 100 * time.Millisecond
-	// restInterval replaces pollInterval while the version is Latest and the view does not change.
+	// restInterval replaces pollInterval while the version is the highest supported one and the view does not change.
 	restInterval = time.Second
-	// meetLimit bounds Meet. Gossip needs well under a second.
-	meetLimit = 5 * time.Second
 )
 
-// Tracker follows the cluster version. It is at V1 until Watch is called.
+// Tracker follows the cluster version. It is at Oldest until Watch is called.
 //
 // The version rises to the highest one that all nodes support and no node's hold forbids. It falls only while a node
-// of an earlier release is present: a hold never lowers it.
+// of an earlier release is present, and never below Oldest. A hold never lowers it.
 type Tracker struct {
 	state atomic.Pointer[State]
 	seen  atomic.Uint32 // the highest Version that this process has had or heard of: see CheckSent
@@ -59,7 +55,7 @@ type Tracker struct {
 // State is the cluster version as one node sees it.
 type State struct {
 	Version Version
-	// Held lists the nodes whose hold keeps Version below Latest. Waiting lists those that do not support a higher
+	// Held lists the nodes whose hold keeps Version from rising. Waiting lists those that do not support a higher
 	// version, or whose release is unknown.
 	Held, Waiting []ring.NodeID
 }
@@ -69,7 +65,7 @@ func (t *Tracker) State() State {
 	if s := t.state.Load(); s != nil {
 		return *s
 	}
-	return State{Version: V1}
+	return State{Version: Oldest}
 }
 
 // Reached returns a function that reports whether the cluster version is v or later.
@@ -87,6 +83,8 @@ type Membership interface {
 
 // Options are the parts of a bootstrapped node that a Tracker watches.
 type Options struct {
+	// Supports is the highest version of this node's build.
+	Supports Version
 	// Hold is the version beyond which this node does not let the cluster rise, or 0.
 	Hold       Version
 	Table      cluster.Table
@@ -97,29 +95,15 @@ type Options struct {
 	Poll time.Duration
 }
 
-// Meet waits until gossip has told a new node the release of every replica, or for a few seconds. A founder may learn
-// of the founding first, and would then load the whole snapshot before it serves, as version 1 requires.
-func Meet(ctx context.Context, o Options) {
-	if stored, err := o.Meta.Meta(metaName); err != nil || len(stored) > 0 {
-		return // Watch reports the error
-	}
-	ctx, cancel := context.WithTimeout(ctx, meetLimit)
-	defer cancel()
-	w, unheard := watcher{Options: o}, func(n standing) bool { return n.supports == 0 }
-	for ctx.Err() == nil && slices.ContainsFunc(w.relevantNodes(), unheard) {
-		beat.Sleep(ctx, cmp.Or(o.Poll, pollInterval))
-	}
-}
-
 // Watch sets the version from the disk and the current view, and returns the task that keeps it current.
 func (t *Tracker) Watch(o Options) (run func(context.Context) error, err error) {
 	stored, err := o.Meta.Meta(metaName)
 	if err != nil {
 		return nil, fmt.Errorf("reading the cluster version: %w", err)
 	}
-	w := &watcher{Options: o, tracker: t, stored: V1}
+	w := &watcher{Options: o, tracker: t}
 	if len(stored) == 1 {
-		w.stored = Version(min(stored[0], uint8(Latest-1))) + 1
+		w.stored = min(Version(stored[0]), o.Supports-1) + 1
 	}
 	w.set(w.decide(w.stored))
 	return w.run, nil
@@ -139,8 +123,8 @@ func (w *watcher) run(ctx context.Context) error {
 		if v != w.stored && cluster.PutMeta(ctx, w.Meta, metaName, []byte{byte(v - 1)}) == nil {
 			w.stored = v // otherwise the next turn tries again
 		}
-		// At Latest the version can only fall, which a change of the view announces.
-		if v == Latest {
+		// The highest version can only fall, which a change of the view announces.
+		if v == w.Supports {
 			select {
 			case <-ctx.Done():
 			case <-changed:
@@ -165,10 +149,10 @@ func (w *watcher) set(s State) {
 	case s.Version < old:
 		w.Logger.Warn("a node runs an earlier release, so new formats and operations are off; upgrade or remove it",
 			"cluster_version", s.Version, "nodes", s.Waiting)
-	case s.Version == Latest:
+	case s.Version == w.Supports:
 		w.Logger.Info("all nodes are upgraded", "cluster_version", s.Version)
 	default:
-		w.Logger.Info("cluster version is set", "cluster_version", s.Version, "supported", Latest)
+		w.Logger.Info("cluster version is set", "cluster_version", s.Version, "supported", w.Supports)
 	}
 	if w.Hold != 0 && s.Version > w.Hold {
 		w.Logger.Warn("the cluster is already past KAI_HOLD_CLUSTER_VERSION, which cannot lower its version; "+
@@ -179,22 +163,22 @@ func (w *watcher) set(s State) {
 // decide returns the state that follows from the view. reached is the version that this node has seen before.
 func (w *watcher) decide(reached Version) State {
 	// supported is what every node can use. allowed is how far the version may rise.
-	supported, allowed := Latest, Latest
+	supported, allowed := w.Supports, w.Supports
 	nodes := w.relevantNodes()
 	for _, n := range nodes {
 		if n.supports != 0 {
 			supported = min(supported, n.supports)
 		}
-		allowed = min(allowed, max(n.supports, V1), n.hold)
+		allowed = min(allowed, n.supports, cmp.Or(n.hold, allowed))
 		reached = max(reached, n.reached)
 	}
-	s := State{Version: min(supported, max(allowed, reached))}
+	s := State{Version: max(Oldest, min(supported, max(allowed, reached)))}
 	for _, n := range nodes {
 		switch {
-		case s.Version == Latest:
+		case s.Version == w.Supports:
 		case n.supports <= s.Version:
 			s.Waiting = append(s.Waiting, n.id)
-		case n.hold <= s.Version:
+		case n.hold != 0 && n.hold <= s.Version:
 			s.Held = append(s.Held, n.id)
 		}
 	}
@@ -207,14 +191,14 @@ type standing struct {
 	// supports is 0 for a replica that this process has never heard from. It may run any release, so the version
 	// cannot rise, but one that this node or a live peer has seen before stays in effect.
 	supports Version
-	hold     Version // Latest for none
+	hold     Version // 0 for none
 	reached  Version // 0 unless the node is alive
 }
 
 // relevantNodes returns this node, the live nodes and the replicas that are down.
 func (w *watcher) relevantNodes() []standing {
 	view := w.Membership.View()
-	all := []standing{{id: view.Self, supports: Latest, hold: orLatest(w.Hold)}}
+	all := []standing{{id: view.Self, supports: w.Supports, hold: w.Hold}}
 	listed := map[ring.NodeID]bool{view.Self: true}
 	for _, n := range view.Nodes {
 		if !listed[n.ID] && n.PeerAddr != "" && (n.Alive || cluster.Held(w.Table, n.ID) > 0) {
@@ -225,7 +209,7 @@ func (w *watcher) relevantNodes() []standing {
 		for _, members := range [][]ring.NodeID{c.Members, c.Next} {
 			for _, id := range members {
 				if !listed[id] {
-					all, listed[id] = append(all, standing{id: id, hold: Latest}), true
+					all, listed[id] = append(all, standing{id: id}), true
 				}
 			}
 		}
@@ -234,28 +218,9 @@ func (w *watcher) relevantNodes() []standing {
 }
 
 func gossiped(n ring.NodeInfo) standing {
-	s := standing{
-		id: n.ID, supports: Version(n.MaxClusterVersion), hold: orLatest(Version(n.HoldClusterVersion)),
-		reached: Version(n.ClusterVersion),
-	}
-	if s.supports == 0 { // the releases before V3 gossip two flags instead
-		s.supports = V1
-		if n.Extended {
-			s.supports = V2
-		}
-		if n.Upgraded {
-			s.reached = V2
-		}
-	}
-	if !n.Alive {
-		s.reached = 0
+	s := standing{id: n.ID, supports: max(Oldest, Version(n.MaxClusterVersion)), hold: Version(n.HoldClusterVersion)}
+	if n.Alive {
+		s.reached = Version(n.ClusterVersion)
 	}
 	return s
-}
-
-func orLatest(hold Version) Version {
-	if hold == 0 {
-		return Latest
-	}
-	return hold
 }
