@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cluster/placement"
