@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/internal/base/ring"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -79,7 +78,8 @@ func (c *Coordinator) Chosen(key []byte) (enc []byte, ok bool) {
 			return nil, false
 		}
 		// All that answer: the first ones may be those that are behind, or say at once that they cannot be reached.
-		r := c.round(p, g, &message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: key}, nil, c.opts.Timeout, flight.Context{})
+		read := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: key}
+		r := c.round(p, g, &read, nil, c.opts.Timeout, trace{})
 		if ok = g.writes(r.atMax) && len(r.state) > 0; ok {
 			enc = append(enc, r.state...)
 		} else if !r.max.IsZero() {

@@ -12,7 +12,6 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/replication/receipt"
 	"kai/node/internal/wire/field"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -65,26 +64,21 @@ type leg struct {
 	f    *forward
 	to   *member
 	sent time.Duration
-	span uint64
 	// version is that of the round that has answered.
 	version record.Version
 	// open says that it has no answer yet, and cleared that it has ended without any effect.
 	open, cleared bool
-	noted         bool // the flight has its step
 	outrun        bool // see pace.Node.Outrun
-	// late is an answer that came after a takeover, which noted the leg as unanswered.
-	late *flight.Answer
+	trace         legTrace
 }
 
 // newForward returns a mutation that the session keeps until the next Execute.
-func (s *Session) newForward(
-	p ring.Partition, op *record.Op, hash uint64, deadline time.Time, context flight.Context,
-) *forward {
+func (s *Session) newForward(p ring.Partition, op *record.Op, hash uint64, deadline time.Time, t trace) *forward {
 	f := s.c.forwards.Get().(*forward)
 	s.muts = append(s.muts, f)
 	f.m = mutation{
 		op: *op, hash: hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
-		began: s.began, context: context, steps: f.m.steps[:0], arrival: s.markFor(op, hash),
+		began: s.began, trace: f.m.trace.reuse(t), arrival: s.markFor(op, hash),
 	}
 	f.s, f.p, f.legs, f.version = s, p, f.legs[:0], 0
 	f.stalled.Store(false)
@@ -218,7 +212,7 @@ func (f *forward) addLeg(i int, now time.Duration) *leg {
 	if len(f.legs) > 0 {
 		l = new(leg)
 		if previous := f.legs[len(f.legs)-1]; previous.open {
-			previous.note(flight.Answer{})
+			previous.traceSilence()
 		}
 	}
 	*l = leg{f: f, to: &f.g.members[i], sent: now, open: true}
@@ -227,9 +221,8 @@ func (f *forward) addLeg(i int, now time.Duration) *leg {
 	}
 	f.legs, f.tried, f.open = append(f.legs, l), f.tried|1<<i, f.open+1
 	f.slowDisks &^= 1 << i
-	if i != f.g.self && c.opts.Flights != nil {
-		f.s.spans++
-		l.span = flight.SpanIn(f.s.batchID(), f.s.spans)
+	if i != f.g.self {
+		l.traceBegin()
 	}
 	return l
 }
@@ -256,47 +249,13 @@ func (f *forward) send(l *leg, origins receipt.Origins, flush bool) {
 		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch, Origins: origins, Arrival: c.sendable(f.m.arrival),
 	}
 	field.SetSizeLimit(&call.Request, f.m.limit)
-	if c.opts.Flights != nil {
-		if f.m.context == (flight.Context{}) {
-			f.m.context = flight.NewContext()
-		}
-		if f.s.caller == nil {
-			f.m.context.MarkInternal()
-		}
-		call.Trace = f.m.context.From(l.span)
-	}
+	call.Trace = l.traceSend()
 	r := l.to.replica
 	r.Send(call)
 	if flush {
 		r.Flush()
 	} else {
 		f.s.touch(r, false)
-	}
-}
-
-// note adds the leg to the mutation's flight, once. A later answer waits for noteEnd, because the local lane may have
-// the flight meanwhile. f.mu is held.
-func (l *leg) note(answer flight.Answer) {
-	switch f := l.f; {
-	case l.noted && answer.At != 0:
-		l.late = new(answer)
-	case l.span != 0 && !l.noted && !f.local && len(f.m.steps) < MaxSteps:
-		l.noted = true
-		f.m.steps = append(f.m.steps,
-			flight.Step{Node: l.to.id, Kind: message.Mutate, Sent: l.sent - f.m.began, Span: l.span, Answer: answer})
-	}
-}
-
-// noteEnd completes the leg's step when the mutation finishes. f.mu is held.
-func (l *leg) noteEnd() {
-	l.note(flight.Answer{}) // the coordinator's span needs a parent, whether it has answered or not
-	if l.late == nil {
-		return
-	}
-	for i := range l.f.m.steps {
-		if st := &l.f.m.steps[i]; st.Span == l.span {
-			st.Answer = *l.late
-		}
 	}
 }
 
@@ -318,9 +277,7 @@ func (l *leg) Done(call *message.Call) {
 		return
 	}
 	c, res := f.s.c, rep.Result
-	if l.span != 0 {
-		l.note(flight.Answer{At: max(came(rep.Came)-f.m.began, 1), Timing: rep.Timing, Status: rep.Status})
-	}
+	l.traceAnswer(rep.Came, rep.Status, rep.Timing)
 	l.version = field.ResultVersion(rep)
 	c.hear(l.version)
 	p, g, newer := f.p, f.g, false
@@ -434,7 +391,7 @@ func (f *forward) failure(late bool) record.Result {
 func (f *forward) finish(res record.Result) {
 	s := f.s
 	for _, l := range f.legs {
-		l.noteEnd()
+		l.traceEnd()
 	}
 	f.finished, f.last = true, record.Result{}
 	f.closeTally()

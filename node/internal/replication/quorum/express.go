@@ -67,8 +67,8 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	r.reset(l.p, g, writeQuorum, message.Accept, m.began, timeout)
 	r.era, r.proposed = l.era, b
 	r.keep(l.key)
-	if m.context.Sampled() {
-		r.context = m.context
+	if m.trace.sampled() {
+		r.trace.trace = m.trace.trace
 	}
 	r.express = express{l: l, m: m, b: b, next: record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}, id: id, res: f.res[0], sending: true}
 	r.refs++ // the guard's
@@ -127,7 +127,7 @@ func (r *round) expired() {
 func (r *round) arrive() {
 	c, x := r.c, &r.express
 	l, m := x.l, x.m
-	r.note(m)
+	m.traceRound(r)
 	if r.guard.Stop() {
 		r.release()
 	}

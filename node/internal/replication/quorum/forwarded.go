@@ -5,7 +5,6 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/replication/receipt"
 	"kai/node/internal/wire/field"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -36,7 +35,7 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 		deadline := clock.Time(began + timeout - timeout/16)
 		f.done, f.index, f.p = call.Completion, call.Index, call.Partition
 		f.m = mutation{op: op, hash: call.Hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
-			began: began, context: flight.Context(call.Trace), steps: f.m.steps[:0], ticket: ticket}
+			began: began, trace: f.m.trace.reuse(trace{call.Trace}), ticket: ticket}
 		f.m.arrival = call.Arrival
 		f.origins = append(f.origins[:0], call.Origins...)
 		f.m.origins = f.origins
@@ -64,9 +63,7 @@ type forwarded struct {
 
 // mutated implements the lane's callback: nobody else has m any more.
 func (f *forwarded) mutated(m *mutation) {
-	if f.c.opts.Flights != nil {
-		f.keep()
-	}
+	f.traceEnd()
 	call := f.c.call()
 	call.Index, call.Reply = f.index, message.Reply{Status: message.OK, Result: m.res}
 	if m.ticket.ID != 0 { // an older node would not understand these

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -39,19 +38,19 @@ func finishRenewals(batch []*mutation) {
 // readAround looks for a read and write quorum that agrees on a key without the members that hold newer states. Such a
 // quorum decides a get, as it would have if it had been asked first: its state is chosen, and no later one is yet.
 func (s *Session) readAround(
-	op *record.Op, hash uint64, deadline time.Time, context flight.Context,
+	op *record.Op, hash uint64, deadline time.Time, t trace,
 ) (res record.Result, ok bool) {
 	c := s.c
 	p, g := c.group(hash)
 	for ahead := mask(0); !ok && bothQuorums(g, g.all()&^ahead) && time.Now().Before(deadline); {
 		timeout, now := min(time.Until(deadline), c.opts.Timeout/4), c.now()
 		req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: op.Key}
-		r := c.newRound(p, g, &req, bothQuorums, timeout, context)
+		r := c.newRound(p, g, &req, bothQuorums, timeout, t)
 		r.ignored = ahead
 		r.send(&req, nil)
 		r.await(r.began + timeout)
 		r.close()
-		s.closer = r.steps(s.closer, s.began)
+		s.traceRound(r)
 		switch {
 		case !r.won():
 			ahead = g.all()

@@ -35,7 +35,7 @@ func (r *round) missed() {
 		case i == r.g.self:
 			r.c.opts.Confirmed.Drop(r.p)
 		default:
-			r.c.opts.Hinter.Missed(r.p, m.id, r.key, r.context)
+			r.c.opts.Hinter.Missed(r.p, m.id, r.key, r.trace.context)
 		}
 	}
 }

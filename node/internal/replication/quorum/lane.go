@@ -9,7 +9,6 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/replication/receipt"
 	"kai/node/internal/wire/arrival"
-	"kai/node/internal/wire/flight"
 	"kai/node/record"
 )
 
@@ -44,12 +43,10 @@ type mutation struct {
 	recorded bool            // the result has a receipt in the chosen history
 	unclear  bool            // it was refused because of its ticket
 	version  record.Version  // of the last round that considered it
-	// Of its flight:
-	began   time.Duration
-	heard   time.Duration // when the reply came that decided it; 0: it was decided otherwise
-	context flight.Context
-	hinted  bool
-	steps   []flight.Step
+
+	began time.Duration
+	heard time.Duration // when the reply came that decided it; 0: it was decided otherwise
+	trace mutationTrace
 }
 
 type attempt struct {

@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"kai/node/internal/wire/field"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -13,9 +12,9 @@ type manyRead struct {
 	replica Replica
 	items   []byte
 	asks    []ask
-	context flight.Context
-	large   bool // it asks for a value that is expected to be large
-	nearest bool // it has a nearest read
+	trace   trace // of the one sampled read
+	large   bool  // it asks for a value that is expected to be large
+	nearest bool  // it has a nearest read
 }
 
 // ask is one read's part of it.
@@ -31,7 +30,7 @@ func (s *Session) ask(o *readOp, i int, digest bool) {
 	var m *manyRead
 	for _, have := range s.many {
 		// A message carries one context, and every sampled read needs its replica's span.
-		if have.replica == r && len(have.asks) < message.MaxItems && !(o.context.Sampled() && have.context.Sampled()) {
+		if have.replica == r && len(have.asks) < message.MaxItems && !(o.trace.sampled() && have.trace.sampled()) {
 			m = have
 		}
 	}
@@ -40,8 +39,8 @@ func (s *Session) ask(o *readOp, i int, digest bool) {
 		m.replica = r
 		s.many = append(s.many, m)
 	}
-	if o.context.Sampled() {
-		m.context = o.answers.tell(i, &o.context)
+	if o.trace.sampled() {
+		m.trace = trace{o.trace.ask(i)}
 	}
 	m.items = message.AppendItem(m.items, message.Item{Epoch: o.g.conf.Epoch, Digest: digest, Key: o.key})
 	m.large = m.large || !digest && s.large
@@ -78,9 +77,7 @@ func (s *Session) askAll() {
 func (m *manyRead) send() {
 	c, call := m.c, m.c.call()
 	call.Request = message.Request{Kind: message.ReadMany, Era: m.asks[0].o.era, Items: m.items, Timeout: m.asks[0].o.timeout}
-	if m.context.Sampled() {
-		call.Trace = m.context
-	}
+	call.Trace = m.trace.context
 	call.Bulk = m.large
 	field.LeafSums.Set(&call.Request, c.opts.Upgraded())
 	if m.nearest {
@@ -101,7 +98,7 @@ func (m *manyRead) Done(call *message.Call) {
 		m.release()
 		return
 	}
-	rest, s, now := call.Reply.Items, call.Reply.Status, m.c.heard(&call.Reply)
+	rest, s, now := call.Reply.Items, call.Reply.Status, m.c.traceTime(&call.Reply)
 	alone, values, valueBytes := false, 0, 0
 	for i := range m.asks {
 		x := &m.asks[i]
@@ -139,6 +136,6 @@ func (m *manyRead) Done(call *message.Call) {
 func (m *manyRead) release() {
 	clear(m.asks)
 	m.large, m.nearest = false, false
-	m.asks, m.items, m.replica, m.context = m.asks[:0], m.items[:0], nil, flight.Context{}
+	m.asks, m.items, m.replica, m.trace = m.asks[:0], m.items[:0], nil, trace{}
 	m.c.manies.Put(m)
 }

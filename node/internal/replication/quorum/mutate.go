@@ -227,7 +227,7 @@ func (c *Coordinator) prepare(
 	if needed := witnesses(g, batch); needed != 0 {
 		enough = func(g *Group, m mask) bool { return g.reads(m) && m&needed == needed }
 	}
-	r := c.newRound(l.p, g, &req, enough, c.roundTimeout(g, batch), sampled(batch))
+	r := c.newRound(l.p, g, &req, enough, c.roundTimeout(g, batch), traceOf(batch))
 	defer r.release()
 	if r.run(&req) && req.Arrival.Effect == arrival.Missed { // the other answers save a delete that misses its write
 		now := clock.Now()
@@ -236,7 +236,7 @@ func (c *Coordinator) prepare(
 	r.close()
 	l.noteOutcome(r, b)
 	for _, m := range batch {
-		r.note(m)
+		m.traceRound(r)
 	}
 	if !r.won() || r.outdated != 0 {
 		switch {
@@ -380,11 +380,11 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	}
 	c.markTouch(l, &req)
 	c.markUnconditional(l, batch, &req)
-	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(g, batch), sampled(batch))
+	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(g, batch), traceOf(batch))
 	defer r.release()
 	l.noteOutcome(r, b)
 	for _, m := range batch {
-		r.note(m)
+		m.traceRound(r)
 	}
 	if r.won() {
 		c.sticky.put(l.hash, b, next)

@@ -9,7 +9,6 @@ import (
 	"kai/node/internal/base/clock"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/replication/replica"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -451,7 +450,7 @@ func TestNothingIsForwardedAfterItsDeadline(t *testing.T) {
 		defer s.Close()
 		p, g := c.group(hash)
 		s.pending.Store(1)
-		f := s.newForward(p, &op, hash, time.Now().Add(-time.Second), flight.Context{})
+		f := s.newForward(p, &op, hash, time.Now().Add(-time.Second), trace{})
 		f.start(g, 0, clock.Now(), true)
 		<-s.wake
 		r.want("set", f.m.res, record.Unavailable, "")

@@ -142,13 +142,10 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 			m.m.res = record.Result{Status: record.Unknown, Detail: whyOrder}
 		}
 		results[i] = m.m.res
-		s.keepMutation(m.forward, &ops[i], s.ended-s.began)
+		s.traceMutation(m.forward, &ops[i], s.ended-s.began)
 	}
-	for i, m := range b.members[n:planned] { // they run again, but the replicas' spans of this try need their root
-		if m.m.context.Sampled() {
-			m.m.res = record.Deferred.Result()
-			s.keepMutation(m.forward, &ops[n+i], s.ended-s.began)
-		}
+	for i, m := range b.members[n:planned] {
+		s.traceAbandoned(m.forward, &ops[n+i], s.ended-s.began)
 	}
 	if s.ordering.learn(max(planned, 1), n, len(b.keys), b.refused); n > 0 {
 		c.counters.OrderedBatches.Add(1)
@@ -180,7 +177,7 @@ func (b *batch) plan(ops []record.Op) int {
 			l.prepared, l.limit = true, uint32(b.limit)
 			b.keys = append(b.keys, heldKey{lane: l, g: g, first: i})
 		}
-		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]
+		f, k := s.newForward(p, op, hash, b.deadline, s.traceBegin(op)), &b.keys[at]
 		f.m.done, f.m.sequenced = b, true
 		if len(k.batch) > 0 && f.m.arrival.Policy != arrival.Apply { // it must not precede those
 			f.m.arrival.Policy = arrival.Report
@@ -362,7 +359,7 @@ func (b *batch) resend() (waiting bool) {
 // ask starts a round for k. The session's next flush sends it.
 func (b *batch) ask(k *heldKey, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration) {
 	req.Era, req.Hash, req.Key = b.era, k.hash, k.key
-	k.round = b.s.c.newRound(k.p, k.g, req, enough, timeout, sampled(k.batch))
+	k.round = b.s.c.newRound(k.p, k.g, req, enough, timeout, traceOf(k.batch))
 	if req.Kind == message.Prepare {
 		k.round.hold, k.round.key = k.ballot, append(k.round.key, k.key...)
 		k.round.send(req, b.s)
@@ -378,7 +375,7 @@ func (b *batch) ask(k *heldKey, req *message.Request, enough func(*Group, mask) 
 
 func (k *heldKey) endRound() {
 	for _, m := range k.batch {
-		k.round.note(m)
+		m.traceRound(k.round)
 	}
 	k.round.release()
 	k.round = nil

@@ -9,7 +9,6 @@ import (
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/wire/field"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -37,8 +36,7 @@ type readOp struct {
 	valued  int // which member was asked for the value; -1 when it failed
 	have    bool
 	value   []byte // the encoded record
-	answers answers
-	context flight.Context // zero unless it is sampled or part of an application's trace
+	trace   groupTrace
 	refs    atomic.Int32
 	state   readState
 	corrupt mask
@@ -82,8 +80,8 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, s
 	o.here, o.hedged, o.sums.pending, o.sums.told, o.hedgeFrom = false, false, 0, 0, 0
 	o.meter, o.size, o.large = s.meter, 0, s.large
 	o.refs.Store(1)
-	o.answers.reset(o.c.opts.Flights, len(g.members))
-	o.context = s.begin(op)
+	o.trace.reset(o.c, len(g.members))
+	o.trace.trace = s.traceBegin(op)
 	if o.c.quorumDown(g, op) { // the others are still asked, because they may know a newer configuration
 		o.bad = o.c.downFor(g, op)
 		o.asked = o.bad
@@ -172,11 +170,8 @@ func (o *readOp) answeredHere(s message.Status, b record.Ballot, enc []byte, now
 func (o *readOp) send(i int, digest bool) {
 	c, call := o.c, o.c.call()
 	o.mu.Lock()
-	if i < len(o.answers) {
-		o.answers[i].sent = clock.Now()
-	}
 	call.Request = message.Request{Kind: message.Read, Partition: o.p, Epoch: o.g.conf.Epoch, Hash: o.hash, Key: o.key,
-		Era: o.era, Bulk: o.large && !digest, Timeout: o.timeout, Trace: o.answers.tell(i, &o.context)}
+		Era: o.era, Bulk: o.large && !digest, Timeout: o.timeout, Trace: o.trace.askAlone(i)}
 	field.BallotOnly.Set(&call.Request, digest)
 	if i == o.g.self && !digest && o.meter != nil && !o.large { // see Done
 		field.SetSizeLimit(&call.Request, unchargedBytes)
@@ -202,7 +197,7 @@ func (o *readOp) Done(call *message.Call) {
 		return
 	}
 	a := message.Answer{Status: rep.Status, Ballot: rep.Ballot, Record: rep.Record, Confirmed: field.Confirmed(rep)}
-	o.answered(call.Index>>1, call.Index&1 != 0, a, rep.LaterEra, rep.Timing, o.c.heard(rep))
+	o.answered(call.Index>>1, call.Index&1 != 0, a, rep.LaterEra, rep.Timing, o.c.traceTime(rep))
 }
 
 // answered takes one answer, which came at now. It copies what it keeps of the encoded record, which is verified,
@@ -217,7 +212,7 @@ func (o *readOp) answered(i int, digest bool, a message.Answer, era uint32, t me
 		o.finish(unaffordable)
 	}
 	if o.state == reading {
-		o.answers.say(i, now, digest, s, b, t)
+		o.trace.answered(i, now, digest, s, b, t)
 		o.take(i, digest, s, b, enc)
 		if o.c.outdated(o.era, era, enc) {
 			o.equal = false // the session reads again, in the later era
@@ -360,7 +355,7 @@ func (o *readOp) hedge(now time.Duration) {
 func (o *readOp) expire() {
 	o.mu.Lock()
 	if o.state == reading {
-		o.answers.timeOut(o.asked&^o.bad, clock.Now())
+		o.trace.timedOut(o.asked&^o.bad, clock.Now())
 		o.finish(failed)
 	}
 	o.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/internal/base/clock"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -15,17 +14,17 @@ import (
 // each may have to wait for a disk or for a hung replica.
 func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 	var others sync.WaitGroup
-	last, batch := -1, s.batchID()
+	last := -1
 	for i, sl := range s.slots {
 		if sl.read == nil || !sl.read.state.closer() || s.isTwin(&sl) {
 			continue
 		}
 		if k := last; k >= 0 {
+			branch := s.traceBranch()
 			others.Go(func() {
 				x := s.c.Session()
 				defer x.Close()
-				x.began, x.slots, x.caller, x.batch, x.batchOf = s.began, s.slots, s.caller, batch, s.batchOf
-				x.spans = uint32(flight.Span()) // apart from those of s
+				x.began, x.slots, x.caller, x.trace = s.began, s.slots, s.caller, branch
 				x.look(&ops[k], &s.slots[k], &results[k])
 			})
 		}
@@ -38,7 +37,7 @@ func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 		if s.isTwin(&sl) && sl.read.state.closer() {
 			results[i] = results[sl.twin-1]
 			if results[i].Cause != record.NoMemory {
-				s.keepRead(&sl, &ops[i], &results[i], s.ended-s.began)
+				s.traceRead(&sl, &ops[i], &results[i], s.ended-s.began)
 			}
 		}
 	}
@@ -59,10 +58,9 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 		s.c.counters.FailedFast.Add(1)
 		*res = undecidedRead(failedDown)
 	default:
-		*res = s.readSlow(op, sl.hash, clock.Time(s.began+timeout), o.context)
+		*res = s.readSlow(op, sl.hash, clock.Time(s.began+timeout), o.trace.trace)
 	}
-	s.keepRead(sl, op, res, clock.Now()-s.began)
-	s.closer = s.closer[:0]
+	s.traceRead(sl, op, res, clock.Now()-s.began)
 	if !o.afford(len(res.Value)) {
 		o.noMemory(res)
 	}
@@ -71,7 +69,7 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 // readSlow reads a key whose replicas differ, or of whose replicas too few answered. It takes the newest state of a
 // read quorum and returns it once a write quorum has accepted it at its original ballot, so that no later read can
 // return an older state. If a concurrent proposal prevents that, a round of the favoured coordinator decides.
-func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, context flight.Context) record.Result {
+func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, t trace) record.Result {
 	c := s.c
 	var buf []byte
 	var tried, refusing mask
@@ -92,8 +90,8 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		}
 		timeout, now := c.roundTime(g, s.began, clock.Now(), deadline, cutoff), c.now()
 		req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: op.Key}
-		r := c.round(p, g, &req, readQuorum, timeout, context)
-		s.closer = r.steps(s.closer, s.began)
+		r := c.round(p, g, &req, readQuorum, timeout, t)
+		s.traceRound(r)
 		won := r.won()
 		last, refusing = g, r.refusing()
 		if !won && g.damaged(r.corrupt) {
@@ -110,9 +108,9 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		if !settled && !empty {
 			c.counters.WriteBacks.Add(1)
 			req.Kind, req.Record = message.Accept, buf
-			w := c.round(p, g, &req, writeQuorum, timeout, context)
+			w := c.round(p, g, &req, writeQuorum, timeout, t)
 			settled, refusing = w.won(), w.refusing()
-			s.closer = w.steps(s.closer, s.began)
+			s.traceRound(w)
 			w.release()
 		}
 		if settled {
@@ -120,10 +118,10 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		}
 		// A coordinator may be hung, so the first ones get little time and later ones more.
 		wait := min(timeout, c.opts.Timeout>>max(4-try, 0))
-		res, ok := s.readByRound(op, hash, time.Now().Add(wait), &tried, context)
+		res, ok := s.readByRound(op, hash, time.Now().Add(wait), &tried, t)
 		if !ok && res.Detail == failedFull.String() {
 			refusing = g.all()
-			res, ok = s.readAround(op, hash, deadline, context)
+			res, ok = s.readAround(op, hash, deadline, t)
 		}
 		if ok {
 			res.Value = slices.Clone(res.Value)

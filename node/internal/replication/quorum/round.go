@@ -11,7 +11,6 @@ import (
 	"kai/node/internal/replication/receipt"
 	"kai/node/internal/wire/arrival"
 	"kai/node/internal/wire/field"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -48,8 +47,7 @@ type round struct {
 	outdatedAt record.Ballot // the highest ballot that those reported
 	outdatedBy uint32        // the earliest of their eras
 
-	answers answers
-	context flight.Context // zero unless a request of it is sampled, or known to need a hint
+	trace   groupTrace
 	kind    message.Kind
 	began   time.Duration // by clock.Now
 	timeout time.Duration
@@ -92,8 +90,10 @@ func bothQuorums(g *Group, m mask) bool { return g.reads(m) && g.writes(m) }
 
 // round sends req to all members of g and returns when the positive answers are enough, when they
 // cannot become enough, or at the timeout; if enough is nil, when all have answered. The caller calls release when it has read the results.
-func (c *Coordinator) round(p ring.Partition, g *Group, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration, context flight.Context) *round {
-	r := c.newRound(p, g, req, enough, timeout, context)
+func (c *Coordinator) round(
+	p ring.Partition, g *Group, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration, t trace,
+) *round {
+	r := c.newRound(p, g, req, enough, timeout, t)
 	r.run(req)
 	r.close()
 	return r
@@ -110,11 +110,11 @@ func (r *round) run(req *message.Request) bool {
 // newRound returns a round that has asked nobody yet, and completes req for it.
 func (c *Coordinator) newRound(
 	p ring.Partition, g *Group, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration,
-	context flight.Context,
+	t trace,
 ) *round {
 	r := c.rounds.Get().(*round)
 	r.reset(p, g, enough, req.Kind, clock.Now(), timeout)
-	r.context, r.era = context, req.Era
+	r.trace.trace, r.era = t, req.Era
 	if req.Kind == message.Accept {
 		r.keep(req.Key)
 		r.proposed = record.PeekBallot(req.Record)
@@ -148,7 +148,7 @@ func (r *round) send(req *message.Request, s *Session) {
 
 // ask sends member i the request of call. Only the members that are to vote get its origins.
 func (r *round) ask(call *message.Call, i int) {
-	call.Trace = r.answers.tell(i, &r.context)
+	call.Trace = r.trace.ask(i)
 	call.Completion, call.Index = r, i
 	origins := receipt.Origins(call.Origins)
 	if !mask(origins.Voters()).has(i) {
@@ -197,7 +197,7 @@ func (r *round) resend(req *message.Request, members mask, s *Session) bool {
 func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool, kind message.Kind, now, timeout time.Duration) {
 	n := len(g.members)
 	r.kind = kind
-	r.answers.reset(r.c.opts.Flights, n)
+	r.trace.reset(r.c, n)
 	r.began, r.heard, r.timeout = now, 0, timeout
 	select {
 	case <-r.wake:
@@ -206,7 +206,6 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.p, r.g, r.enough = p, g, enough
 	r.waiting, r.refs = true, n+1
 	r.express = express{}
-	r.context = flight.Context{}
 	r.ok, r.refused, r.nacked, r.failed, r.corrupt, r.clockRejected, r.beyond, r.full = 0, 0, 0, 0, 0, 0, 0, 0
 	r.max, r.atMax, r.outbidBy = record.Ballot{}, 0, record.Ballot{}
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
@@ -369,7 +368,7 @@ func (r *round) take(call *message.Call) {
 	bit := mask(1) << call.Index
 	rep := &call.Reply
 	r.heard = came(rep.Came)
-	r.answers.say(call.Index, r.heard, false, rep.Status, rep.Ballot, rep.Timing)
+	r.trace.answered(call.Index, r.heard, false, rep.Status, rep.Ballot, rep.Timing)
 	if r.takeOutdated(bit, rep) {
 		return
 	}
@@ -459,4 +458,12 @@ func (r *round) drop() {
 		}
 		r.c.rounds.Put(r)
 	}
+}
+
+// came returns at, which is when a message arrived, or the present time if that is not known.
+func came(at time.Duration) time.Duration {
+	if at != 0 {
+		return at
+	}
+	return clock.Now()
 }

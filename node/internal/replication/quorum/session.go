@@ -10,7 +10,6 @@ import (
 	"kai/node/internal/base/clock"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/replication/session"
-	"kai/node/internal/wire/flight"
 	"kai/node/record"
 )
 
@@ -28,7 +27,6 @@ type Session struct {
 	many          []*manyRead
 	began         time.Duration // of the segment, by clock.Now, like the next two
 	ended         time.Duration // of the segment before, when all of it was decided
-	closer        []flight.Step // of the get that is looked at more closely
 	observed      time.Duration // when the gets began whose latency was observed last
 	observedWrite time.Duration // the same for mutations
 	era           uint32        // of the segment's gets
@@ -48,10 +46,8 @@ type Session struct {
 	own       *ownWrites  // nil until a session with nearest has written
 	verifying bool        // the segment is that of retireWrites
 
-	caller  *caller.Caller // nil if the session does Kai's own work
-	batch   uint64         // see batchID; 0 until it is needed
-	batchOf uint32         // the caller's Reads when batch was chosen
-	spans   uint32         // counts forwarded mutations
+	caller *caller.Caller // nil if the session does Kai's own work
+	trace  sessionTrace
 }
 
 // slot says what decides an operation of the segment: a read or a mutation.
@@ -126,9 +122,7 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 	if s.own != nil && s.own.recent.full() {
 		s.retireWrites()
 	}
-	if s.caller == nil {
-		s.batch = 0
-	}
+	s.traceExecute()
 	if s.inOrder != nil && s.inOrder() {
 		s.executeInOrder(ops, results)
 		s.noteWrites(s.muts)
@@ -169,7 +163,7 @@ func (s *Session) failBehind(ops []record.Op, results []record.Result, n int) bo
 	}
 	for i := n; i < len(results); i++ {
 		results[i] = record.Result{Status: record.Unavailable, Detail: whyBehind}
-		s.keepUntried(&ops[i], &results[i])
+		s.traceUntried(&ops[i], &results[i])
 	}
 	return true
 }
@@ -247,7 +241,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		case c.pulse.stale(s.began) && !s.timesArrivals():
 			s.failUnsent(&results[i], whyHung)
 		default:
-			sl.mut = s.newForward(p, op, sl.hash, deadline, s.begin(op))
+			sl.mut = s.newForward(p, op, sl.hash, deadline, s.traceBegin(op))
 			sl.mut.m.cutoff = c.cutoff(op, deadline)
 			sl.mut.m.limit = s.limitFor(op)
 			sl.mut.start(g, 0, s.began, len(ops) == 1)
@@ -353,15 +347,15 @@ func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time
 			enc = nil
 		}
 		*res = s.c.result(op, enc, s.now, s.era)
-		s.keepRead(sl, op, res, took)
+		s.traceRead(sl, op, res, took)
 	case sl.read != nil && sl.read.state == unaffordable:
 		sl.read.noMemory(res)
-		s.keepRead(sl, op, res, took)
+		s.traceRead(sl, op, res, took)
 	case sl.mut != nil:
 		*res = sl.mut.m.res
-		s.keepMutation(sl.mut, op, took)
+		s.traceMutation(sl.mut, op, took)
 	case sl.read == nil:
-		s.keepUntried(op, res)
+		s.traceUntried(op, res)
 	default:
 		return false
 	}
@@ -372,18 +366,23 @@ func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time
 // tried and adds it to tried, because a coordinator that does not answer may be hung. Once all have been tried, it
 // starts over.
 func (s *Session) readByRound(
-	op *record.Op, hash uint64, deadline time.Time, tried *mask, context flight.Context,
+	op *record.Op, hash uint64, deadline time.Time, tried *mask, t trace,
 ) (record.Result, bool) {
 	p, g := s.c.group(hash)
 	s.pending.Store(1)
-	f := s.newForward(p, op, hash, deadline, context)
+	f := s.newForward(p, op, hash, deadline, t)
 	f.start(g, *tried, clock.Now(), true)
 	s.wait(deadline, nil, s.muts[len(s.muts)-1:])
-	s.closer = append(s.closer, f.m.steps[:min(len(f.m.steps), max(0, MaxSteps-len(s.closer)))]...)
+	s.traceForward(f)
 	f.m.op = record.Op{} // as in Execute: s may be a session of its own
 	if *tried = f.tried; f.tried|s.c.downFor(f.g, op) == f.g.all() {
 		*tried = 0
 	}
 	res := f.m.res
 	return res, res.Status == record.Found || res.Status == record.NotFound
+}
+
+// isTwin reports whether sl's get shares the read of an earlier one.
+func (s *Session) isTwin(sl *slot) bool {
+	return sl.twin > 0 && sl.read != nil && s.slots[sl.twin-1].read == sl.read
 }

@@ -9,7 +9,6 @@ import (
 
 	"kai/node/internal/base/clock"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -437,7 +436,7 @@ func TestRefusalThatNobodyIsToldOf(t *testing.T) {
 		p, g := c.group(hash)
 		s.pending.Store(1)
 		deadline := time.Now().Add(timeout)
-		f := s.newForward(p, &op, hash, deadline, flight.Context{})
+		f := s.newForward(p, &op, hash, deadline, trace{})
 		f.start(g, 0, clock.Now(), true)
 		<-s.wake
 		s.wait(deadline, nil, s.muts)

@@ -7,7 +7,6 @@ import (
 	"kai/node/internal/base/clock"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/replication/replicas"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -91,7 +90,7 @@ func (c *Coordinator) ChosenState(key []byte) (enc []byte, ok bool) {
 	hash := ring.Hash(key)
 	p, g := c.group(hash)
 	req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: key}
-	r := c.round(p, g, &req, readQuorum, c.opts.Timeout/4, flight.Context{})
+	r := c.round(p, g, &req, readQuorum, c.opts.Timeout/4, trace{})
 	won, settled := r.won(), g.writes(r.atMax)
 	if !r.max.IsZero() {
 		enc = slices.Clone(r.state)
@@ -101,7 +100,7 @@ func (c *Coordinator) ChosenState(key []byte) (enc []byte, ok bool) {
 		return enc, won
 	}
 	req = message.Request{Kind: message.Accept, Era: req.Era, Hash: hash, Key: key, Record: enc}
-	w := c.round(p, g, &req, writeQuorum, c.opts.Timeout/4, flight.Context{})
+	w := c.round(p, g, &req, writeQuorum, c.opts.Timeout/4, trace{})
 	defer w.release()
 	return enc, w.won()
 }

@@ -43,7 +43,7 @@ func (o *readOp) takeSum(i int, digest bool, sum uint64, era uint32, t message.T
 		return
 	}
 	if o.state == reading {
-		o.answers.say(i, now, true, message.OK, record.Ballot{}, t)
+		o.trace.answered(i, now, true, message.OK, record.Ballot{}, t)
 		o.sums.pending |= 1 << i
 		if o.c.outdated(o.era, era, nil) {
 			o.equal = false
@@ -70,9 +70,8 @@ func (o *readOp) compareSums() (differ mask) {
 			continue
 		}
 		o.c.counters.SummedDigests.Add(1)
-		if o.ok |= 1 << i; i < len(o.answers) {
-			o.answers[i].Ballot = o.ballot
-		}
+		o.ok |= 1 << i
+		o.trace.confirmed(i, o.ballot)
 	}
 	return differ
 }

@@ -6,7 +6,6 @@ import (
 
 	"kai/node/internal/replication/receipt"
 	"kai/node/internal/wire/field"
-	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -138,6 +137,6 @@ func (f *forward) count(vote *message.Call, outcome *receipt.Outcome) {
 	c.hear(outcome.Version)
 	f.version = outcome.Version
 	t.leg.to.pace.Decide(now)
-	t.leg.note(flight.Answer{At: max(now-f.m.began, 1), Status: message.OK})
+	t.leg.traceAnswer(now, message.OK, message.Timing{})
 	f.finish(outcome.Result)
 }

@@ -1,7 +1,12 @@
 package quorum
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -125,11 +130,10 @@ func TestABatchIsWhatArrivedInOneRead(t *testing.T) {
 
 // A read asks a member twice if their sums differ. A new span ID would leave the replica's first span without a parent.
 func TestMemberThatIsAskedAgainKeepsItsSpan(t *testing.T) {
-	request := flight.NewContext()
-	request.Sample()
-	a := make(answers, 2)
-	first, other := a.tell(0, &request), a.tell(1, &request)
-	if again := a.tell(0, &request); again != first || other == first {
+	read := groupTrace{trace{flight.NewContext()}, make([]memberAnswer, 2)}
+	read.context.Sample()
+	first, other := read.ask(0), read.ask(1)
+	if again := read.ask(0); again != first || other == first {
 		t.Errorf("the member was told %x and then %x, and another one %x", first, again, other)
 	}
 }
@@ -161,4 +165,22 @@ func TestEveryTraceOfAnAbandonedBatchHasARoot(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestConsensusReachesTracingOnlyThroughTheSeam(t *testing.T) {
+	allowed := []string{"trace.go", "trace_flight.go", "coordinator.go", "hint.go"} // the last two declare options
+	names, err := filepath.Glob("*.go")
+	if err != nil || len(names) == 0 {
+		t.Fatalf("no source files: %v", err)
+	}
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		traces := bytes.Contains(text, []byte(`/wire/flight"`)) || bytes.Contains(text, []byte("opts.Flights"))
+		if traces && !strings.HasSuffix(name, "_test.go") && !slices.Contains(allowed, name) {
+			t.Errorf("%s uses package flight; report the event through trace.go", name)
+		}
+	}
 }
