@@ -33,5 +33,5 @@ func (c *conn) turnAwayUser(u *users.User) {
 	}
 	c.refusedTo(u, causeUserConnections, lineUserConnections, false)
 	c.reply(lineUserConnections)
-	c.life.on(eventClose)
+	c.phase.on(eventClose)
 }

@@ -50,10 +50,10 @@ func (c *conn) readBacklog() (closed bool) {
 	// The quiet period starts again whenever the backlog reaches this length.
 	busyAt := b.len() + smallBacklog
 	for {
-		quiet := monotonic()-c.waking.readAt >= int64(backlogQuiet) // first, because this goroutine may be delayed
+		quiet := monotonic()-c.startup.readAt >= int64(backlogQuiet) // first, because this goroutine may be delayed
 		n, err := c.socket.source.Receive(b.rest[len(b.rest):spoolBlock])
 		if b.rest = b.rest[:len(b.rest)+n]; b.len() >= busyAt {
-			busyAt, c.waking.readAt = b.len()+spoolBlock, monotonic()
+			busyAt, c.startup.readAt = b.len()+spoolBlock, monotonic()
 		}
 		switch {
 		case err == syscall.EAGAIN:

@@ -39,7 +39,7 @@ func (c *conn) identify() bool {
 		line := "CLIENT_ERROR " + err.Error() + "\r\n"
 		c.refused(causeProxyHeader, line, false)
 		c.write([]byte(line))
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	}
 	c.client = client
 	return err == nil

@@ -107,7 +107,7 @@ func (c *conn) nextBinary(have []byte) bool {
 	}
 	if have[0] != magicRequest { // without a header there is nothing to reply to
 		c.refused(causeMalformed, lineBadFrame, false)
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 		return false
 	}
 	c.request = binaryRequest{opaque: binary.BigEndian.Uint32(have[12:]), opcode: have[1]}
@@ -163,7 +163,7 @@ func (c *conn) nextBinary(have []byte) bool {
 func (c *conn) closeBinary(status binaryStatus) bool {
 	c.refused(causeMalformed, lineBadFrame, false)
 	c.replyStatus(status)
-	c.life.on(eventClose)
+	c.phase.on(eventClose)
 	return false
 }
 
@@ -228,7 +228,7 @@ func (c *conn) binaryOther(command *binaryCommand, extras, key, value []byte) {
 		c.entries = append(c.entries, entry{request: c.request, text: c.server.opt.Version})
 	case actionQuit:
 		c.say(lineOK, false)
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	case actionFlush:
 		var words [][]byte
 		if len(extras) > 0 {

@@ -85,8 +85,8 @@ func (s *Server) Buffers() (bytes int64, waiting int) {
 	return bytes, waiting
 }
 
-// hold is a connection's claim on memory that other connections may need.
-type hold struct {
+// bufferSlot is a connection's large read buffer, and the times that show whether its client keeps that from others.
+type bufferSlot struct {
 	class *bufferClass // whose slot the read buffer takes; nil for the base buffer
 	// since is when the connection began to wait for its client in the middle of a large request or a reply, by
 	// monotonic; 0 while it does not. It is negated for a request that left the reserve alone: see awaitRequest.
@@ -107,7 +107,7 @@ type hold struct {
 // monotonic is clock.Now in nanoseconds.
 func monotonic() int64 { return int64(clock.Now()) }
 
-func (h *hold) awaitClient() {
+func (h *bufferSlot) awaitClient() {
 	if h.since.Load() == 0 {
 		h.since.Store(monotonic())
 	}
@@ -115,7 +115,7 @@ func (h *hold) awaitClient() {
 
 // awaitRequest is awaitClient for the rest of a request. Unless that may hold a reserved slot, or holds the only one
 // of its size, it is in nobody's way while the spool has room.
-func (h *hold) awaitRequest() {
+func (h *bufferSlot) awaitRequest() {
 	if h.waited || h.class != nil && cap(h.class.slots) == 1 {
 		h.awaitClient()
 	} else if h.since.Load() == 0 {
@@ -123,19 +123,19 @@ func (h *hold) awaitRequest() {
 	}
 }
 
-func (h *hold) park() {
+func (h *bufferSlot) park() {
 	if h.parked.Load() == 0 {
 		h.parked.Store(monotonic())
 	}
 }
 
-func (h *hold) unpark() {
+func (h *bufferSlot) unpark() {
 	if h.parked.Load() != 0 {
 		h.parked.Store(0)
 	}
 }
 
-func (h *hold) resume() {
+func (h *bufferSlot) resume() {
 	h.unpark()
 	if h.since.Load() != 0 {
 		h.since.Store(0)
@@ -144,7 +144,7 @@ func (h *hold) resume() {
 }
 
 // exchange returns the slot that is held, and keeps one of class instead, which may be nil.
-func (h *hold) exchange(class *bufferClass) {
+func (h *bufferSlot) exchange(class *bufferClass) {
 	if h.class != nil {
 		<-h.class.slots
 		h.resume()
@@ -153,7 +153,7 @@ func (h *hold) exchange(class *bufferClass) {
 }
 
 // contended reports that another connection waits for the slot.
-func (h *hold) contended() bool { return h.class != nil && h.class.waiting.Load() > 0 }
+func (h *bufferSlot) contended() bool { return h.class != nil && h.class.waiting.Load() > 0 }
 
 // fitBuffer grows or shrinks the read buffer within the budget, or empties it into the spool. The connection reads
 // nothing while it waits for a slot, which slows its client down. If it reports false, the connection has been told
@@ -165,12 +165,12 @@ func (c *conn) fitBuffer() bool {
 		if pending == len(c.in) && !c.divert() && !c.unspool(1, false) {
 			return false
 		}
-	case c.hold.contended() && pending == 0:
+	case c.slot.contended() && pending == 0:
 		c.shrink()
 	case next == nil || c.isStranger():
 	case pending == len(c.in):
 		if next.tryAcquire() {
-			c.hold.exchange(next)
+			c.slot.exchange(next)
 		} else if c.divert() {
 			break
 		} else if !c.awaitSlot(next, false) {
@@ -180,14 +180,14 @@ func (c *conn) fitBuffer() bool {
 	case len(c.in) == baseBuffer && c.w == baseBuffer && c.need > 0 && next.tryAcquire():
 		// A pipeline of values has filled the buffer. A larger one lets more of them share a round trip and a sync.
 		pool.grow(c.work)
-		c.hold.exchange(next)
+		c.slot.exchange(next)
 	}
-	if c.hold.class != nil || c.spooling() {
-		c.hold.awaitRequest()
+	if c.slot.class != nil || c.spooling() {
+		c.slot.awaitRequest()
 		if c.spooling() || c.r < c.w {
-			c.hold.heard.Store(monotonic())
+			c.slot.heard.Store(monotonic())
 		} else {
-			c.hold.heard.Store(0)
+			c.slot.heard.Store(0)
 		}
 	}
 	return true
@@ -196,7 +196,7 @@ func (c *conn) fitBuffer() bool {
 // space returns where the next read goes. It ends with the current request if that is spooled, or while others wait
 // for the buffer, so that the buffer becomes empty and can be passed on.
 func (c *conn) space() []byte {
-	if end := c.r + c.need; end > c.w && end < len(c.in) && (c.hold.contended() || c.spooling()) {
+	if end := c.r + c.need; end > c.w && end < len(c.in) && (c.slot.contended() || c.spooling()) {
 		return c.in[c.w:end]
 	}
 	return c.in[c.w:]
@@ -205,7 +205,7 @@ func (c *conn) space() []byte {
 // awaitSlot exchanges the connection's slot for one of class. It fails only at shutdown, and then tells the client:
 // slots go in order of arrival, and evictStalled keeps them moving.
 func (c *conn) awaitSlot(class *bufferClass, complete bool) bool {
-	c.hold.resume()
+	c.slot.resume()
 	class.waiting.Add(1)
 	defer class.waiting.Add(-1)
 	if !complete {
@@ -217,8 +217,8 @@ func (c *conn) awaitSlot(class *bufferClass, complete bool) bool {
 	for {
 		select {
 		case class.slots <- struct{}{}:
-			c.hold.exchange(class)
-			c.hold.waited = true
+			c.slot.exchange(class)
+			c.slot.waited = true
 			return true
 		case <-stopping:
 			stopping, drained = nil, time.After(c.server.opt.DrainTimeout)
@@ -233,7 +233,7 @@ func (c *conn) openSession() {
 	c.caller.Peer, c.caller.Client = c.socket.peerAddr(), c.client
 	c.session = c.server.opt.Store.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.group.ordered },
-		Noreply: func() bool { return c.group.noreply && !c.life.late.Load() },
+		Noreply: func() bool { return c.group.noreply && !c.phase.late.Load() },
 		Arrival: c.groupArrival, HiddenArrival: c.hiddenArrival,
 		Nearest: c.unlessQuorumReads(c.nearest()), Closed: c.closed,
 	})
@@ -248,7 +248,7 @@ func (l *listening) evictStalled() {
 	}
 	now, blocked := monotonic(), s.large.blocked.Load() > 0
 	l.each(func(c *conn) {
-		since := c.hold.since.Load()
+		since := c.slot.since.Load()
 		if since < 0 && blocked {
 			since = -since
 		}
@@ -260,15 +260,15 @@ func (l *listening) evictStalled() {
 
 // evict makes the connection end, because others need its memory. Any goroutine may call it.
 func (c *conn) evict() {
-	c.hold.evicted.Store(true)
+	c.slot.evicted.Store(true)
 	c.socket.interrupt()
 }
 
 // endSilentUpload closes the connection if its client has sent nothing of an incomplete large request for goneAfter,
 // even if nobody waits: the request holds memory or disk space.
 func (c *conn) endSilentUpload(now int64) {
-	heard := c.hold.heard.Load()
-	if heard != 0 && now-heard >= int64(goneAfter) && !c.hold.stalled.Swap(true) {
+	heard := c.slot.heard.Load()
+	if heard != 0 && now-heard >= int64(goneAfter) && !c.slot.stalled.Swap(true) {
 		c.socket.interruptRead()
 	}
 }

@@ -14,44 +14,50 @@ import (
 // conn is one client connection, served by one goroutine. Its fields belong to that goroutine unless their comments or
 // types say otherwise.
 type conn struct {
-	server   *Server
-	owner    *listening
-	life     life
-	presence presence
-	patience patience
-	socket   socket
-	trust    trust
-	client   net.Addr // see Options.Client; may be nil
+	server  *Server
+	owner   *listening
+	socket  socket
+	phase   phase    // which commands it still accepts, and how it ends
+	client  net.Addr // see Options.Client; may be nil
+	profile profile  // for stats conns; guarded by Server.mu
 
+	// The request that is being read and answered.
 	*work // nil while idle
 	parser
-	long *longGet // nil unless a line longer than maxLine is being read or answered
-	hold hold
-
-	footprint footprint
-
-	session session.Session
-	caller  caller.Caller
-	waking  waking
-	arrival arrival
-	arrived arrived
-	uses    features
-	group   groupMode
-
-	access     *access        // nil without Options.Security
-	restricted *users.User    // nil if the client may do everything
-	account    *users.Account // nil until a login
-
-	// from is where in out the reply to a retrieval begins; below 0: some of it has been written.
+	long  *longGet // nil unless a line longer than maxLine is being read or answered
+	group groupMode
+	// from is where in out the reply to a retrieval begins. It is negative once some of that has been written.
 	from int
 	// expect estimates the bytes of a value that a get will return: see getLimit.
 	expect int
 	gets   int // keys that the batch looks up
 	held   int // about the bytes that the Store keeps until the next Execute
 
-	totals  *shard
-	counts  [numBatched]uint64 // since the last add to totals
-	profile profile            // guarded by Server.mu
+	// The connection's side of the Store.
+	session session.Session
+	caller  caller.Caller
+	uses    features
+
+	// Who the client is.
+	access     *access        // nil without Options.Security
+	restricted *users.User    // nil if the client may do everything
+	account    *users.Account // nil until a login
+
+	// What it costs.
+	footprint footprint  // its charge against the budget of all connections
+	slot      bufferSlot // its large read buffer, and how long it has waited for the client
+
+	// Whether its commands are late, and whether the client still waits for them.
+	input      inputTime    // when they arrived
+	imposed    imposedWaits // the waits that this server has made them endure
+	closeCheck closeCheck   // when to look for a close that a read may have missed
+	timeouts   timeoutWatch // whether the client has given up, which is a sign of overload
+
+	startup  startupWait // its place among the connections that wait for a starting Store
+	stopWait stopWait    // how far a stopping node has carried out its input
+
+	totals *shard
+	counts [numBatched]uint64 // since the last add to totals
 }
 
 // features records what the client has used so far, which changes how its later commands are treated.
@@ -65,9 +71,9 @@ type features struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{server: s, expect: expectAtFirst, totals: &s.totals[0]}
-	c.life.state = stateServing
-	c.socket = newSocket(nc, &c.hold)
-	c.waking.storeStarted = s.opt.AwaitStart == nil
+	c.phase.state = stateServing
+	c.socket = newSocket(nc, &c.slot)
+	c.startup.storeStarted = s.opt.AwaitStart == nil
 	return c
 }
 
@@ -85,7 +91,7 @@ func (c *conn) releaseValues() {
 
 // flush writes the reply buffer. It reports false when the client is gone.
 func (c *conn) flush() bool {
-	if len(c.out) == 0 || c.hold.deferReply {
+	if len(c.out) == 0 || c.slot.deferReply {
 		c.addCounts()
 		return true
 	}
@@ -164,7 +170,7 @@ func (c *conn) op(op record.Op, e entry) {
 		c.noteRefusedRead(&op, &e)
 		return
 	}
-	if !c.waking.storeStarted {
+	if !c.startup.storeStarted {
 		c.awaitStore() // the cluster version is unknown until then
 	}
 	if needsUpgrade(&op) && !c.server.opt.Upgraded() {

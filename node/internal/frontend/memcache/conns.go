@@ -59,7 +59,7 @@ func (c *conn) statsConns() {
 			c.stat(id+"kai_user", p.user)
 		}
 		if len(c.out) >= flushAt && !c.flush() {
-			c.life.on(eventClose)
+			c.phase.on(eventClose)
 			return
 		}
 	}

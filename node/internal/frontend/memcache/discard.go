@@ -44,6 +44,6 @@ func (c *conn) discard() {
 		c.lateReply = ""
 	}
 	if !framed {
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	}
 }

@@ -124,7 +124,7 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 	err := lister.List(c.owner.ctx, func(items []Item) error {
 		if c.access != nil {
 			c.renewLogin()
-			if c.life.ending() {
+			if c.phase.ending() {
 				return errDumpDone
 			}
 		}
@@ -148,7 +148,7 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 		return nil
 	})
 	switch {
-	case c.life.ending():
+	case c.phase.ending():
 	case err == nil || errors.Is(err, errDumpDone):
 		c.say(end, false)
 	case c.owner.ctx.Err() != nil:
@@ -161,9 +161,9 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 // flushDump writes the reply buffer and reports whether anybody still reads it.
 func (c *conn) flushDump() bool {
 	if !c.flush() {
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	}
-	return !c.life.ending() && c.socket.writeErr == nil
+	return !c.phase.ending() && c.socket.writeErr == nil
 }
 
 func appendMetadump(dst []byte, item *Item) []byte {

@@ -49,22 +49,22 @@ func (c *conn) answer(n int) bool {
 	c.w += n
 	c.counts[bytesRead] += uint64(n)
 	c.caller.Reads++
-	c.presence.waited &^= waitStart // each read waits for the Store anew
+	c.imposed.waited &^= waitStart // each read waits for the Store anew
 	executed := false
-	for !c.life.late.Load() && c.parse() {
+	for !c.phase.late.Load() && c.parse() {
 		executed = true
 		if !c.execute() || len(c.out) >= leanReplies && c.server.memory.short(0) && !c.flush() {
 			return false
 		}
 	}
 	if executed { // otherwise the request that has waited is still incomplete
-		c.presence.waited = 0
+		c.imposed.waited = 0
 	}
-	if c.life.late.Load() {
+	if c.phase.late.Load() {
 		c.closeWith(causeShuttingDown, lineShuttingDown)
 		return false
 	}
-	if !c.flush() || c.life.ending() {
+	if !c.flush() || c.phase.ending() {
 		return false
 	}
 	c.releaseValues()
@@ -73,17 +73,17 @@ func (c *conn) answer(n int) bool {
 
 // execute runs the parsed batch and encodes the replies. It reports false when the connection ends.
 func (c *conn) execute() bool {
-	c.hold.resume()
+	c.slot.resume()
 	c.chargeBatch(c.storeBytes())
 	if len(c.results) < len(c.ops) {
 		c.results = make([]record.Result, cap(c.ops))
 	}
 	b, ok := batch{entries: c.entries, ops: c.ops}, true
-	for ok && len(b.entries) > 0 && !c.life.late.Load() {
+	for ok && len(b.entries) > 0 && !c.phase.late.Load() {
 		switch e := &b.entries[0]; {
 		case e.form == formText:
 			ok = c.answerFixed(&b)
-		case c.life.noreplyOnly() && !e.noreply && c.carried == nil:
+		case c.phase.noreplyOnly() && !e.noreply && c.carried == nil:
 			c.abort()
 			ok = false
 		case c.get.failed:
@@ -95,7 +95,7 @@ func (c *conn) execute() bool {
 			ok = c.executeGroup(&b)
 		}
 		c.begunAt = 0
-		if ok && (b.sinceFlush >= slow || len(c.out) >= flushAt) && !c.life.late.Load() {
+		if ok && (b.sinceFlush >= slow || len(c.out) >= flushAt) && !c.phase.late.Load() {
 			b.sinceFlush = 0
 			ok = c.flush()
 		}
@@ -194,7 +194,7 @@ func (c *conn) screenGroup(b *batch) bool {
 		session.Fail(b.results, detailBehind)
 		return false
 	}
-	if c.presence != (presence{}) && !c.screenGone(b) || c.server.onlyNoreply.Load() && !c.screenStopping(b) {
+	if c.imposed != (imposedWaits{}) && !c.screenGone(b) || c.server.onlyNoreply.Load() && !c.screenStopping(b) {
 		return false
 	}
 	// A large request has a time of its own. For a small one, that is not worth a group.
@@ -204,7 +204,7 @@ func (c *conn) screenGroup(b *batch) bool {
 	} else {
 		c.begunAt = 0
 	}
-	if c.arrival.late && c.group.noreply { // only noreply commands are exempt from the rule for late writes
+	if c.input.late && c.group.noreply { // only noreply commands are exempt from the rule for late writes
 		c.cutToDemand(b)
 	}
 	return true
@@ -256,7 +256,7 @@ func (c *conn) answerGroup(b *batch) bool {
 		c.guardGroup(b)
 	}
 	b.entries, b.ops = b.entries[len(results):], b.ops[len(results):]
-	c.arrived.noteResults(ops, results)
+	c.stopWait.noteResults(ops, results)
 	c.totals.latencies.add(ops, results, b.took)
 	b.sinceFlush += b.took
 	if len(b.entries) > 0 && slices.ContainsFunc(results, session.Failed) {

@@ -137,7 +137,7 @@ func (c *conn) noteUnaskedKeys() {
 }
 
 func (c *conn) noteKey(key []byte) {
-	if guard := c.server.opt.ReadGuard; c.life.state == stateAborted && c.ownerEnds() {
+	if guard := c.server.opt.ReadGuard; c.phase.state == stateAborted && c.ownerEnds() {
 		guard.Dropped(c.userName(), key)
 	} else {
 		guard.Failed(c.userName(), key)

@@ -55,7 +55,7 @@ func (c *conn) claim(entries []entry, ops []record.Op, results []record.Result) 
 	if c.restricted != nil && c.restricted.ReadOnly {
 		return 0 // a stale value is served, and the win is left to a client that can replace it
 	}
-	if c.presence.closedIn != 0 {
+	if c.imposed.closedIn != 0 {
 		return 0 // a claim is a mutation; see gone.go
 	}
 	var at []int

@@ -136,7 +136,7 @@ func (c *conn) awaitMemory(bytes int) (waitedFrom int64) {
 		m.waiting.Add(-1)
 		f.waits.Store(false)
 		<-m.turn
-		c.arrival.idleSince = 0 // the age of the input is measured, but is not the node's lag
+		c.input.idleSince = 0 // the age of the input is measured, but is not the node's lag
 	}
 	f.busy.Add(int32(bytes))
 	return waitedFrom
@@ -220,7 +220,7 @@ func (c *conn) chargeRecords() {
 	if m.total == 0 || bytes <= int(c.footprint.open) {
 		return
 	}
-	if c.setOpen(bytes); bytes > openBytes+tlsBytes && m.nearlyFull() && !c.life.noreplyOnly() {
+	if c.setOpen(bytes); bytes > openBytes+tlsBytes && m.nearlyFull() && !c.phase.noreplyOnly() {
 		c.refused(causeTooManyConnections, "a TLS connection is closed to free its buffer", false)
 		c.socket.interruptRead()
 	}
@@ -283,10 +283,10 @@ func (c *conn) stalledSince() int64 {
 	if c.footprint.unsent.Load() > 0 {
 		return c.footprint.unsentSince.Load()
 	}
-	if parked := c.hold.parked.Load(); parked != 0 && c.socket.unread() == 0 {
+	if parked := c.slot.parked.Load(); parked != 0 && c.socket.unread() == 0 {
 		return parked
 	}
-	return max(c.hold.since.Load(), 0)
+	return max(c.slot.since.Load(), 0)
 }
 
 // reviewMemory measures the unsent replies again. While connections wait for memory, it also closes those whose
@@ -304,11 +304,11 @@ func (l *listening) reviewMemory(now int64) {
 	throttles, needed := m.throttles(), m.waiting.Load() > 0
 	l.each(func(c *conn) {
 		f := &c.footprint
-		if c.hold.evicted.Load() { // it may wait for memory itself, and could then not end
+		if c.slot.evicted.Load() { // it may wait for memory itself, and could then not end
 			c.setUnsent(0)
 			return
 		}
-		if f.unsent.Load() > 0 || c.hold.since.Load() > 0 {
+		if f.unsent.Load() > 0 || c.slot.since.Load() > 0 {
 			c.setUnsent(c.socket.unsent())
 		}
 		if !throttles && f.throttled.Load() {

@@ -16,7 +16,7 @@ import (
 type waits uint8
 
 const (
-	waitStart  waits = 1 << iota // for a Store that is starting, however briefly (waking.go)
+	waitStart  waits = 1 << iota // for a Store that is starting, however briefly (startup.go)
 	waitRate                     // for the user's rate, however briefly (rate.go)
 	waitLogin                    // behind a login, for the request timeout (login.go)
 	waitUnread                   // in the socket, while the Store cannot let writes yield; see noteTimeout
@@ -24,8 +24,8 @@ const (
 
 const detailGone = "the client closed its connection while the command was waiting"
 
-// presence is what a connection knows about its client's patience. It is zero for ordinary requests.
-type presence struct {
+// imposedWaits records the waits that the server has imposed on a connection. It is zero for ordinary requests.
+type imposedWaits struct {
 	// waited holds the waits of the commands that are being answered.
 	waited waits
 	// closedIn holds the waits that ended with the connection closed. It is final: whatever the connection still
@@ -34,7 +34,7 @@ type presence struct {
 }
 
 // noteWait records a wait. A close after its end counts only for the last commands of the input.
-func (c *conn) noteWait(w waits) { c.presence.waited |= w }
+func (c *conn) noteWait(w waits) { c.imposed.waited |= w }
 
 // endWait records a wait that has held up all of the client's unanswered input, and looks for its close.
 func (c *conn) endWait(w waits) {
@@ -57,7 +57,7 @@ func (c *conn) closed() bool { return c.socket.writeErr != nil || c.socket.peerC
 
 // closedDuring reports whether the client has closed by this point of a wait.
 func (c *conn) closedDuring(w waits) bool {
-	p := &c.presence
+	p := &c.imposed
 	if p.closedIn&w == 0 && (c.closed() || w == waitStart && c.readBacklog()) {
 		p.closedIn |= w
 	}
@@ -71,7 +71,7 @@ func (c *conn) abandoned() bool {
 
 // goneIn returns the waits after which the client counts as gone, or 0 if it is still there.
 func (c *conn) goneIn() waits {
-	p := &c.presence
+	p := &c.imposed
 	if p.waited&^p.closedIn != 0 && c.abandoned() {
 		return p.closedIn | p.waited
 	}

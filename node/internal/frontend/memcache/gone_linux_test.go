@@ -57,7 +57,7 @@ func newStepped(t *testing.T, transport string, change func(*Options)) *stepped 
 	}
 	s.conn = newConn(NewServer(o), accepted)
 	s.owner = &listening{server: s.server, ctx: t.Context()}
-	s.arrival.idleSince = monotonic()
+	s.input.idleSince = monotonic()
 	if s.server.guard != nil {
 		s.watch(t.Context())
 	}

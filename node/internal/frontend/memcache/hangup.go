@@ -44,7 +44,7 @@ func (c *conn) last() {
 		if !c.answerArrived() {
 			return
 		}
-		if c.uses.noreply || c.life.late.Load() {
+		if c.uses.noreply || c.phase.late.Load() {
 			break
 		}
 		if c.socket.delivered(began, pauseFor) {
@@ -53,7 +53,7 @@ func (c *conn) last() {
 		}
 		time.Sleep(pausePoll)
 		if time.Since(began) >= lingerFor {
-			c.life.on(eventRestrict)
+			c.phase.on(eventRestrict)
 		}
 	}
 	c.awaitDelivery()
@@ -67,7 +67,7 @@ func (c *conn) answerArrived() (idle bool) {
 	err := c.socket.poll(func() rawio.Then {
 		then := c.step()
 		// Without a buffer nothing is left, not even behind a read that has filled it.
-		if idle = c.work == nil; idle || c.life.late.Load() {
+		if idle = c.work == nil; idle || c.phase.late.Load() {
 			return rawio.End
 		}
 		if c.uses.noreply {
@@ -85,12 +85,12 @@ func (c *conn) answerArrived() (idle bool) {
 // orderly close. Until then its sends succeed, so its noreply writes are still carried out. A command that has a reply
 // ends the connection instead, because its client notices that.
 func (c *conn) awaitDelivery() {
-	c.life.on(eventRestrict)
+	c.phase.on(eventRestrict)
 	began := time.Now()
 	heard := began
-	for overdue, sending := false, false; !c.life.late.Load() && (!overdue || sending && c.uses.noreply); {
+	for overdue, sending := false, false; !c.phase.late.Load() && (!overdue || sending && c.uses.noreply); {
 		if overdue { // a stream that stays ahead of the Store is cut off like marked input
-			c.arrived.awaitedSince.CompareAndSwap(0, monotonic())
+			c.stopWait.awaitedSince.CompareAndSwap(0, monotonic())
 		}
 		overdue = time.Since(began) >= lastFor
 		readsBefore := c.caller.Reads
@@ -106,7 +106,7 @@ func (c *conn) awaitDelivery() {
 				// libmemcached takes a close with a reset for a miss.
 			case !overdue && time.Since(heard) < deliveryPoll: // reset between bursts, if possible
 			case c.socket.delivered(began, lingerFor):
-				c.life.on(eventDeliver)
+				c.phase.on(eventDeliver)
 				then = rawio.End
 			}
 			return then
@@ -125,20 +125,20 @@ func (c *conn) awaitDelivery() {
 // because some libraries wait forever for a reply after an orderly close.
 func (c *conn) abort() {
 	c.flush()
-	c.life.on(eventAbort)
+	c.phase.on(eventAbort)
 }
 
 // hangUp precedes the close of the socket, which is a reset unless hangUp makes it an orderly one.
 func (c *conn) hangUp() {
-	state := c.life.state
+	state := c.phase.state
 	// An expelled stranger of the binary protocol was aborted, because it cannot be sent an error.
 	aborted := state == stateAborted || state == stateExpelled && c.protocol == protocolBinary
-	unwanted := c.hold.evicted.Load() && c.socket.unsent() > 0 // only a reset frees those replies
+	unwanted := c.slot.evicted.Load() && c.socket.unsent() > 0 // only a reset frees those replies
 	if state == stateDelivered || unwanted || aborted && c.awaitLastReply() {
 		return
 	}
 	// A connection that is not ending has failed, or its client has closed it.
-	lingers := c.life.ending() && state != stateExpelled
+	lingers := c.phase.ending() && state != stateExpelled
 	if c.socket.closeWrite() && lingers && c.socket.linger() {
 		return
 	}

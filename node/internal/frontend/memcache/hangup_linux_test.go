@@ -135,8 +135,8 @@ func TestNoreplyWriteBeforeTheResetIsApplied(t *testing.T) {
 		t.Errorf("stored %q, want k", keys)
 	}
 	c, keys := sendBeforeTheReset(t, noreplySet+"add later 0 0 1\r\n1\r\n")
-	if !slices.Equal(keys, []string{"k"}) || c.life.state != stateAborted {
-		t.Errorf("stored %q in state %d; want k, and the end at the command that has a reply", keys, c.life.state)
+	if !slices.Equal(keys, []string{"k"}) || c.phase.state != stateAborted {
+		t.Errorf("stored %q in state %d; want k, and the end at the command that has a reply", keys, c.phase.state)
 	}
 }
 

@@ -35,8 +35,8 @@ func (g *lag) note(now int64, wait time.Duration, shedding bool) {
 	}
 }
 
-// arrival is a connection's state for lag.
-type arrival struct {
+// inputTime is when a connection's input arrived.
+type inputTime struct {
 	// idleSince is when the connection was accepted or began to wait for its client, and 0 once it has read since.
 	idleSince int64
 	// at is a time by which all input that has been read had arrived. late says that it was not read promptly.
@@ -50,7 +50,7 @@ type arrival struct {
 // may be lagging, or if the input may have waited behind slow commands of its own connection. Otherwise it is measured
 // only if the process is paused during the read.
 func (c *conn) expectInput(now int64) (measureFrom int64) {
-	a := &c.arrival
+	a := &c.input
 	measure := now >= c.owner.lag.trustedUntil.Load() || cmp.Or(a.idleSince, now)-a.at >= int64(promptWithin)
 	// Input is not older than that before it. A Unix socket would deliver the client's file descriptors for a stamp.
 	c.socket.source.Stamp(measure && now-a.at >= int64(promptWithin) && !c.socket.isUnix())
@@ -71,16 +71,16 @@ func (c *conn) noteInput(measureFrom int64) {
 	switch {
 	case c.need == 0 && !c.spooling():
 		c.begunAt = 0
-	case c.begunAt == 0 && c.arrival.late:
-		c.begunAt = c.arrival.at
+	case c.begunAt == 0 && c.input.late:
+		c.begunAt = c.input.at
 	}
 	c.earliest = earliest
-	c.arrival = arrival{later: true, at: at, late: now-at >= int64(promptWithin) || earliest != 0}
+	c.input = inputTime{later: true, at: at, late: now-at >= int64(promptWithin) || earliest != 0}
 }
 
 // groupArrival implements session.Client.Arrival.
 func (c *conn) groupArrival() (at time.Duration, exempt bool) {
-	return time.Duration(cmp.Or(c.begunAt, c.arrival.at)), c.group.noreply
+	return time.Duration(cmp.Or(c.begunAt, c.input.at)), c.group.noreply
 }
 
 // measureInput returns a time by which the input that was just read had arrived. If the connection was waiting for
@@ -89,16 +89,16 @@ func (c *conn) groupArrival() (at time.Duration, exempt bool) {
 //go:noinline
 func (c *conn) measureInput(now int64) (at int64) {
 	at = cmp.Or(int64(c.socket.source.Arrived()), now)
-	if now-c.arrival.at >= int64(promptWithin) { // that stamp is exact, but a close renews it
+	if now-c.input.at >= int64(promptWithin) { // that stamp is exact, but a close renews it
 		age := c.socket.inputAge() - queueTick
 		at = min(at, monotonic()-int64(age))
 	}
-	if c.arrival.idleSince == 0 {
+	if c.input.idleSince == 0 {
 		return at
 	}
 	s, wait := &c.owner.shedder, time.Duration(now-at)
-	if c.arrival.later {
-		wait = min(wait, time.Duration(now-c.arrival.idleSince))
+	if c.input.later {
+		wait = min(wait, time.Duration(now-c.input.idleSince))
 	}
 	c.reportWait(now, wait)
 	c.noteTimeout(wait)

@@ -59,12 +59,12 @@ func TestPauseWithinAReadCounts(t *testing.T) {
 	s := newStepped(t, "plaintext", nil)
 	s.establish(t)
 	s.owner.lag.trustedUntil.Store(math.MaxInt64)
-	s.arrival.idleSince = s.arrival.at
+	s.input.idleSince = s.input.at
 	s.ready()
 	decision := s.expectInput(monotonic())
 	s.age(t, olderSet)
 	s.noteInput(decision)
-	if !s.arrival.late {
+	if !s.input.late {
 		t.Errorf("input that has waited for %v is dated by its read", longWait)
 	}
 }

@@ -47,7 +47,7 @@ func (c *conn) nextFromStranger(have []byte) bool {
 	refusal := lineUnauthenticated
 	switch {
 	case string(verb) == "quit":
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 		return false
 	case string(verb) == "set" && hasBlock && length <= maxToken:
 		return c.textLogin(size, int(length))
@@ -84,7 +84,7 @@ func (c *conn) turnAway() {
 		line = lineTLSRequired
 	}
 	c.say(line, false)
-	c.life.on(eventClose)
+	c.phase.on(eventClose)
 }
 
 // refuseLogin refuses a login, or a request in its place. Only a stranger may try again: any other connection would
@@ -93,14 +93,14 @@ func (c *conn) refuseLogin(line string) {
 	c.say(line, false) // also with noreply, as in memcached
 	c.failLogin()
 	if line == lineAuthFailed && c.protocol == protocolText {
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	}
 }
 
 func (c *conn) failLogin() {
 	c.access.refusals++
 	if !c.access.stranger || c.access.refusals >= maxStrangerRefusals {
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	}
 	c.access.stranger = true
 }
@@ -240,7 +240,7 @@ func (c *conn) dropLogin() {
 	default:
 		c.refused(causeShuttingDown, dropped+"the node is stopping", false)
 	}
-	c.life.on(eventClose)
+	c.phase.on(eventClose)
 }
 
 // precedesLogin reports whether a binary client may send an opcode before it has authenticated.

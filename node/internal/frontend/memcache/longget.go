@@ -53,7 +53,7 @@ type chunk struct {
 // because setting and clearing a read deadline could undo the one that drain sets.
 func (c *conn) newLongGet() *longGet {
 	return &longGet{deadline: time.AfterFunc(goneAfter, func() {
-		c.hold.stalled.Store(true)
+		c.slot.stalled.Store(true)
 		c.socket.interruptRead()
 	})}
 }
@@ -188,7 +188,7 @@ func (c *conn) chunkAt(i int) []byte {
 		words = make([]byte, spoolBlock) // not reused: a batch may refer to several chunks
 		if err := c.server.spool.read(&l.spooled, l.chunks[i].block, words); err != nil {
 			c.socket.writeErr = err
-			c.life.on(eventClose)
+			c.phase.on(eventClose)
 			return nil
 		}
 	}

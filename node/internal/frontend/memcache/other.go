@@ -26,7 +26,7 @@ func (c *conn) other(verb []byte, words [][]byte) {
 	case "config":
 		c.config(words)
 	case "quit":
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	case "shutdown":
 		c.unsupported("ERROR: shutdown not enabled\r\n")
 	case "", "\r":
@@ -34,7 +34,7 @@ func (c *conn) other(verb []byte, words [][]byte) {
 	default:
 		if isHTTP(verb, words) {
 			c.refused(causeWrongProtocol, "HTTP request", false)
-			c.life.on(eventClose)
+			c.phase.on(eventClose)
 			return
 		}
 		c.unsupported(lineError)

@@ -71,7 +71,7 @@ func (c *conn) parse() bool {
 	if c.access != nil {
 		c.renewLogin()
 	}
-	for !c.life.ending() && c.batchMayGrow() && c.gets < c.getLimit() {
+	for !c.phase.ending() && c.batchMayGrow() && c.gets < c.getLimit() {
 		if c.get.active {
 			c.continueGet()
 		} else if !c.next() {
@@ -105,7 +105,7 @@ func (c *conn) next() bool {
 		}
 		if have[0] == handshakeRecord && c.socket.tls == nil {
 			c.say(lineTLSOff, false)
-			c.life.on(eventClose)
+			c.phase.on(eventClose)
 			return false
 		}
 	}
@@ -121,7 +121,7 @@ func (c *conn) next() bool {
 		switch {
 		case overlong(have):
 			c.say(lineTooLong, false)
-			c.life.on(eventClose)
+			c.phase.on(eventClose)
 		case len(have) >= maxLine && len(c.entries) == 0: // earlier commands must not wait for memory with it
 			c.long, c.scanned = c.newLongGet(), 0
 			return true

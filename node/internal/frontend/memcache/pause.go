@@ -57,7 +57,7 @@ func (p *pauses) recent(now int64) (from int64) {
 // earliestInput returns the earliest time at which the input that was just read can have arrived, if it may have waited
 // through a pause, and otherwise 0.
 func (c *conn) earliestInput(now int64) int64 {
-	a := &c.arrival
+	a := &c.input
 	if a.idleSince == 0 { // it follows other input, or a wait for memory
 		return c.earliest
 	}

@@ -49,7 +49,7 @@ const (
 // withinRate waits until the user may make another request. It reports false if it has refused op instead.
 func (c *conn) withinRate(rate *users.Rate, op *record.Op, e *entry) bool {
 	p := &c.access.pacing
-	if c.presence.closedIn&waitRate == 0 {
+	if c.imposed.closedIn&waitRate == 0 {
 		taken, more := rate.Take()
 		if !more {
 			c.endBatch() // the commands of a batch must not wait for the token of a later one
@@ -99,11 +99,11 @@ func (c *conn) awaitToken(rate *users.Rate, bound time.Duration, gone func() boo
 		return waitTooLong
 	}
 	defer place.Leave()
-	for !place.Take() && c.access.ctx.Err() == nil && !c.arrived.awaited() {
-		if c.hold.contended() {
+	for !place.Take() && c.access.ctx.Err() == nil && !c.stopWait.awaited() {
+		if c.slot.contended() {
 			return waitContended
 		}
-		c.hold.resume() // the client is not the one that stalls
+		c.slot.resume() // the client is not the one that stalls
 		if place.Sleep(closePoll); gone() {
 			return waitClosed
 		}

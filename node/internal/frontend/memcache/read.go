@@ -13,7 +13,7 @@ import (
 func (c *conn) serve() {
 	defer c.close()
 	ok := c.identify() && c.negotiate()
-	if c.life.opened.Store(true); !ok {
+	if c.phase.opened.Store(true); !ok {
 		return
 	}
 	if c.client != nil || c.socket.tls != nil {
@@ -31,13 +31,13 @@ func (c *conn) serve() {
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 	case c.isStranger() && c.access.expelled.Load():
 		c.answerExpelled()
-	case c.hold.evicted.Load():
+	case c.slot.evicted.Load():
 		if c.work != nil {
 			c.closeWith(causeClientStalled, lineEvicted)
 		} else {
 			c.countStall(err)
 		}
-	case c.hold.stalled.Load():
+	case c.slot.stalled.Load():
 		line := lineUploadStalled
 		if c.long != nil {
 			line = lineGetStalled
@@ -47,7 +47,7 @@ func (c *conn) serve() {
 		}
 	default: // drained
 		c.last()
-		c.life.on(eventClose)
+		c.phase.on(eventClose)
 	}
 }
 
@@ -55,7 +55,7 @@ func (c *conn) serve() {
 //
 // The buffer is taken when the descriptor is readable, so that an idle connection holds none. A read
 // that has not filled it has read all there was, and the connection waits without another one; but
-// for the client's end, which it may miss: see trust.
+// for the client's end, which it may miss: see closeCheck.
 func (c *conn) step() rawio.Then {
 	if !c.ready() {
 		return rawio.End
@@ -80,8 +80,8 @@ func (c *conn) step() rawio.Then {
 	if c.socket.tls != nil {
 		c.chargeRecords()
 	}
-	if !c.waking.storeStarted {
-		c.waking.readAt = monotonic()
+	if !c.startup.storeStarted {
+		c.startup.readAt = monotonic()
 	}
 	if c.spooling() {
 		if !c.answerSpooled(n) {
@@ -90,7 +90,7 @@ func (c *conn) step() rawio.Then {
 	} else if !c.answer(n) {
 		return rawio.End
 	}
-	if !rawio.ShortIsAll || full || c.socket.buffered() || !c.trust.wait() {
+	if !rawio.ShortIsAll || full || c.socket.buffered() || !c.closeCheck.wait() {
 		return rawio.Again
 	}
 	c.rest()
@@ -121,17 +121,17 @@ func (c *conn) read() error {
 // server stopped while it waited for memory.
 func (c *conn) ready() bool {
 	if c.work == nil {
-		if !c.waking.storeStarted {
-			c.waking.waits = c.server.waits.Load()
+		if !c.startup.storeStarted {
+			c.startup.waits = c.server.waits.Load()
 		}
 		c.takeWork()
 	}
-	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
+	if c.need > 0 || c.w == len(c.in) || c.slot.class != nil {
 		if !c.fitBuffer() {
 			return false
 		}
 	}
-	if c.account != nil && c.hold.class == nil && !c.spooling() {
+	if c.account != nil && c.slot.class == nil && !c.spooling() {
 		c.awaitOwed()
 	}
 	if !c.server.buffers.room(c.work) {
@@ -143,23 +143,23 @@ func (c *conn) ready() bool {
 
 // rest precedes a wait for the client. It gives the buffer back if no request is under way.
 func (c *conn) rest() {
-	c.arrival.idleSince = monotonic()
+	c.input.idleSince = monotonic()
 	if c.r == c.w && !c.spooling() && !c.socket.midRecord() {
-		c.waking.queued = false
-		c.presence.waited = 0
+		c.startup.queued = false
+		c.imposed.waited = 0
 		c.putWork()
 	} else {
 		c.chargeBatch(0)
-		c.hold.park()
+		c.slot.park()
 	}
 	c.noteIdle()
 }
 
 func (c *conn) putWork() {
-	c.hold.exchange(nil)
+	c.slot.exchange(nil)
 	c.server.spool.truncate(&c.upload, 0)
 	c.server.buffers.put(c.work)
 	c.work = nil
-	c.hold.unpark()
+	c.slot.unpark()
 	c.setBusy(0)
 }

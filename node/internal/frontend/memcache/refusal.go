@@ -179,7 +179,7 @@ func (c *conn) countFailure(res *record.Result, noreply bool) {
 	case noreply && (res.Status == record.NotNumeric || outcomeOf(res.Status) >= endUnavailable):
 		c.refused(causeNoreplyFailed, string(appendStatus(nil, res)), true)
 		if session.Failed(*res) && c.server.marked.Load() {
-			c.arrived.leftCommands++
+			c.stopWait.leftCommands++
 		}
 	}
 }
@@ -187,7 +187,7 @@ func (c *conn) countFailure(res *record.Result, noreply bool) {
 // countStall counts a connection that the kernel closed after goneAfter, or that evictStalled ended during a write.
 // No error line can reach that client.
 func (c *conn) countStall(err error) {
-	if errors.Is(err, syscall.ETIMEDOUT) || err != nil && c.hold.evicted.Load() {
+	if errors.Is(err, syscall.ETIMEDOUT) || err != nil && c.slot.evicted.Load() {
 		c.refused(causeClientStalled, "connection timed out", false)
 	}
 }
@@ -203,5 +203,5 @@ func (c *conn) closeWith(k cause, line string) {
 	}
 	c.out = append(c.out, line...)
 	c.flush()
-	c.life.on(eventClose)
+	c.phase.on(eventClose)
 }

@@ -26,7 +26,7 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 				at, again = append(at, i), append(again, ops[i])
 			}
 		}
-		if len(at) == 0 || c.life.late.Load() {
+		if len(at) == 0 || c.phase.late.Load() {
 			c.group.retriesSpent = len(at) > 0
 			return took
 		}

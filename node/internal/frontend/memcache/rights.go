@@ -26,7 +26,7 @@ func (c *conn) become(login users.Login, table *users.Table) {
 // New rules wait for the end of a retrieval, whose keys were all checked at its start.
 func (c *conn) renewLogin() {
 	a := c.access
-	if a.login.User == nil || c.life.ending() {
+	if a.login.User == nil || c.phase.ending() {
 		return
 	}
 	table := c.server.opt.Security.Users()

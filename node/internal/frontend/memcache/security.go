@@ -193,7 +193,7 @@ func (s *Server) makeRoom() bool {
 func (c *conn) answerExpelled() {
 	if c.protocol != protocolUnknown && c.ready() {
 		c.closeWith(causeUnauthenticated, lineLoginLate)
-		c.life.on(eventExpel)
+		c.phase.on(eventExpel)
 	}
 }
 

@@ -133,7 +133,7 @@ func (l *listening) awaitNewcomers(limit time.Time, count func() int) {
 // opening counts the connections that have input and are not opened yet. An interrupted read would end them.
 func (l *listening) opening() (n int) {
 	l.each(func(c *conn) {
-		if !c.life.opened.Load() && c.socket.unread() > 0 {
+		if !c.phase.opened.Load() && c.socket.unread() > 0 {
 			n++
 		}
 	})
@@ -144,11 +144,11 @@ func (l *listening) opening() (n int) {
 func (l *listening) start(nc net.Conn) {
 	s := l.server
 	c := newConn(s, nc)
-	c.waking.number = s.order.accepted.Add(1)
+	c.startup.number = s.order.accepted.Add(1)
 	c.socket.removeFilter()
 	l.noteQueued(c)
-	c.arrival.idleSince = monotonic()
-	l.shedder.addCredit(c.arrival.idleSince, -1)
+	c.input.idleSince = monotonic()
+	l.shedder.addCredit(c.input.idleSince, -1)
 	s.mu.Lock()
 	refused := !s.makeRoom()
 	if !refused {
@@ -220,7 +220,7 @@ func (l *listening) drain(limit time.Time) {
 		for overtime() && l.server.MarkInput()() {
 			time.Sleep(deliveryPoll)
 		}
-		l.each(func(c *conn) { c.life.late.Store(true) })
+		l.each(func(c *conn) { c.phase.late.Store(true) })
 	})
 	defer late.Stop()
 	l.wg.Wait()

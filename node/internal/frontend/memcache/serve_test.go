@@ -201,7 +201,7 @@ func TestDrainEndsWithASlowStore(t *testing.T) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, c := range s.conns {
-			late = c.life.late.Load()
+			late = c.phase.late.Load()
 		}
 		return late
 	})
@@ -322,7 +322,7 @@ func TestClientsThatLeaveUnseen(t *testing.T) {
 			g := gate{newModel(), make(chan struct{}), make(chan struct{})}
 			addr, stop, done := serving(t, permissive(g.model).with(g))
 			nc := dial(t, addr)
-			for range trustAfter {
+			for range checkedReads {
 				io.WriteString(nc, "version\r\n")
 				expect(t, nc, "VERSION 1.6.27\r\n")
 			}

@@ -19,7 +19,7 @@ type socket struct {
 	try     *rawio.Writer // like source
 	tls     *tlsLayer     // nil for plaintext
 	backlog *backlog      // nil except after a wait for the Store
-	hold    *hold         // records when a write waits for the client
+	slot    *bufferSlot   // records when a write waits for the client
 
 	vec        [2][]byte   // for writev
 	bufs       net.Buffers // vec, as writev consumes it
@@ -27,8 +27,8 @@ type socket struct {
 	halfClosed bool        // closeWrite has succeeded
 }
 
-func newSocket(nc net.Conn, h *hold) socket {
-	return socket{nc: nc, source: rawio.NewSource(nc), try: rawio.NewWriter(nc), hold: h}
+func newSocket(nc net.Conn, slot *bufferSlot) socket {
+	return socket{nc: nc, source: rawio.NewSource(nc), try: rawio.NewWriter(nc), slot: slot}
 }
 
 // isUnix reports whether the transport is a Unix socket, which has no resets and does not date its input.
@@ -106,9 +106,9 @@ func (s *socket) send(replies, value []byte) (int, error) {
 func (s *socket) sendBoth(replies, value []byte) (int, error) {
 	s.vec = [2][]byte{replies, value}
 	s.bufs = s.vec[:]
-	s.hold.awaitClient()
+	s.slot.awaitClient()
 	n, err := s.bufs.WriteTo(s.nc)
-	s.hold.resume()
+	s.slot.resume()
 	s.vec, s.bufs = [2][]byte{}, nil
 	return int(n), err
 }
@@ -120,9 +120,9 @@ func (s *socket) sendRaw(b []byte) (n int, err error) {
 	}
 	if err == nil && n < len(b) {
 		var more int
-		s.hold.awaitClient()
+		s.slot.awaitClient()
 		more, err = s.nc.Write(b[n:])
-		s.hold.resume()
+		s.slot.resume()
 		n += more
 	}
 	return n, err

@@ -70,8 +70,8 @@ func TestASilentUploadIsEnded(t *testing.T) {
 		testwait.Until(t, "the upload is ended", func() bool {
 			s.mu.Lock()
 			for _, c := range s.conns {
-				if heard := c.hold.heard.Load(); heard != 0 { // as if goneAfter had passed
-					c.hold.heard.CompareAndSwap(heard, monotonic()-int64(goneAfter))
+				if heard := c.slot.heard.Load(); heard != 0 { // as if goneAfter had passed
+					c.slot.heard.CompareAndSwap(heard, monotonic()-int64(goneAfter))
 				}
 			}
 			s.mu.Unlock()

@@ -36,19 +36,19 @@ func (o *startOrder) enter(c *conn) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if i, found := slices.BinarySearch(o.undone, c.waking.number); !found {
-		o.undone, c.waking.entered = slices.Insert(o.undone, i, c.waking.number), true
+	if i, found := slices.BinarySearch(o.undone, c.startup.number); !found {
+		o.undone, c.startup.entered = slices.Insert(o.undone, i, c.startup.number), true
 	}
 }
 
 func (o *startOrder) leave(c *conn) {
-	if !c.waking.entered {
+	if !c.startup.entered {
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if i, found := slices.BinarySearch(o.undone, c.waking.number); found {
-		o.undone, c.waking.entered = slices.Delete(o.undone, i, i+1), false
+	if i, found := slices.BinarySearch(o.undone, c.startup.number); found {
+		o.undone, c.startup.entered = slices.Delete(o.undone, i, i+1), false
 	}
 }
 
@@ -77,7 +77,7 @@ func (o *startOrder) admit(c *conn) {
 	if o.leave(c); o.over.Load() {
 		return
 	}
-	if c.waking.storeStarted { // otherwise the others are still held, and the command is about to fail
+	if c.startup.storeStarted { // otherwise the others are still held, and the command is about to fail
 		o.awaitEarlier(c, allConnections)
 	}
 	o.applying.Lock()
@@ -90,11 +90,11 @@ func (o *startOrder) admit(c *conn) {
 func (c *conn) takeTurn() bool {
 	o, shared := &c.server.order, c.server.opt.Shared
 	switch {
-	case !c.waking.storeStarted || c.socket.backlogFailed():
+	case !c.startup.storeStarted || c.socket.backlogFailed():
 		return false
 	case shared != nil && shared(): // the later write may have gone through another server
 		return false
-	case !o.awaitEarlier(c, c.waking.number):
+	case !o.awaitEarlier(c, c.startup.number):
 		return false
 	}
 	if o.applying.Lock(); o.over.Load() {

@@ -23,7 +23,7 @@ func TestLongQueueOfClientsThatHaveLeft(t *testing.T) {
 				served := make(chan bool, 1)
 				earlier := make([]conn, 3)
 				for i := range earlier {
-					earlier[i].waking.number = uint64(i + 1)
+					earlier[i].startup.number = uint64(i + 1)
 					o.enter(&earlier[i])
 				}
 				go func() { served <- o.awaitEarlier(&conn{owner: &listening{ctx: t.Context()}}, c.limit) }()

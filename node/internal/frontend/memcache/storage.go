@@ -56,7 +56,7 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 func (c *conn) refuseUnframed(size int, line string) (consumed bool) {
 	c.r += size
 	c.say(line, false)
-	c.life.on(eventClose)
+	c.phase.on(eventClose)
 	return true
 }
 

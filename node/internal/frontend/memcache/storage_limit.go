@@ -95,7 +95,7 @@ func (c *conn) measure(key []byte, noreply bool) (status record.Status, size int
 		return record.Unavailable, 0
 	}
 	c.awaitStore()
-	c.hold.resume() // the client is not the one that stalls
+	c.slot.resume() // the client is not the one that stalls
 	if c.session == nil {
 		c.openSession()
 	}
@@ -109,7 +109,7 @@ func (c *conn) measure(key []byte, noreply bool) (status record.Status, size int
 		if status == record.Found || status == record.NotFound {
 			return status, size
 		}
-		if !noreply || time.Since(began) >= retryFor || c.life.late.Load() {
+		if !noreply || time.Since(began) >= retryFor || c.phase.late.Load() {
 			a.measureFailedAt = monotonic()
 			return status, 0
 		}

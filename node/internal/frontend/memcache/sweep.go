@@ -12,23 +12,24 @@ import (
 const (
 	// lookEvery is the interval of sweeps.
 	lookEvery = 250 * time.Millisecond
-	// trustAfter is how many reads a connection looks for its client's end itself. A client that sends
-	// all it has and ends (printf | nc) is answered at once; one that goes on is one that stays.
-	trustAfter = 16
+	// checkedReads is how many of its first reads a connection follows with a check for the client's close. A client
+	// that sends its commands and closes (printf | nc) is therefore ended at once. One that sends more probably stays.
+	checkedReads = 16
 )
 
-// trust counts the waits that a connection began without a look at whether its client has left: that
-// would cost one more system call for each request. A sweep looks for it, if the wait turns out long.
-type trust struct {
+// closeCheck saves a system call for each request. A close that arrives together with the last data causes no further
+// notice from the kernel, so only another read would find it. After checkedReads, a connection skips that read, and the
+// sweep checks for the close if the connection then stays idle.
+type closeCheck struct {
 	reads uint32
-	waits atomic.Uint64
-	// The sweep's own: the waits that it saw last, and those behind the last of which it looked.
+	waits atomic.Uint64 // that began without the check
+	// These belong to the sweep: the value of waits at its last pass, and at its last check.
 	saw, looked uint64
 }
 
-// wait reports that a connection may wait without a look, and counts that.
-func (t *trust) wait() bool {
-	if t.reads < trustAfter {
+// wait reports whether the connection may wait for input without the check, and counts that.
+func (t *closeCheck) wait() bool {
+	if t.reads < checkedReads {
 		t.reads++
 		return false
 	}
@@ -36,8 +37,8 @@ func (t *trust) wait() bool {
 	return true
 }
 
-// overdue reports that the wait which the last sweep saw is not over, and that nobody has looked yet.
-func (t *trust) overdue() bool {
+// overdue reports whether no further wait has begun since the last sweep, and the current one is still unchecked.
+func (t *closeCheck) overdue() bool {
 	n := t.waits.Load()
 	if n == t.looked {
 		return false
@@ -50,8 +51,8 @@ func (t *trust) overdue() bool {
 	return true
 }
 
-// sweep ends connections whose clients left unseen, until ctx ends. One that is not waiting at all when
-// it is looked at may be taken for one that is; its client is gone in either case.
+// sweep does the periodic work for a listener's connections until ctx ends. It may take a busy connection for a waiting
+// one, which is harmless: it interrupts only those whose clients have closed.
 func (l *listening) sweep(ctx context.Context) {
 	for {
 		select {
@@ -65,7 +66,7 @@ func (l *listening) sweep(ctx context.Context) {
 			l.server.expelOverdue()
 			l.each(func(c *conn) {
 				c.endSilentUpload(now)
-				if rawio.ShortIsAll && !c.arrived.awaited() && c.trust.overdue() && c.socket.source.Over() {
+				if rawio.ShortIsAll && !c.stopWait.awaited() && c.closeCheck.overdue() && c.socket.source.Over() {
 					c.socket.interruptRead()
 				}
 			})

@@ -75,9 +75,9 @@ func (c *conn) negotiate() bool {
 	layer := &tlsLayer{Conn: c.socket.nc, socket: &c.socket, handshakeLeft: maxHandshakeBytes}
 	layer.tls = tls.Server(layer, s.guard.tls)
 	c.awaitMemory(handshakeBytes)
-	c.hold.park()
+	c.slot.park()
 	err := layer.tls.Handshake()
-	c.hold.unpark()
+	c.slot.unpark()
 	c.setBusy(0)
 	if err != nil {
 		if c.owner.ctx.Err() == nil {
@@ -85,7 +85,7 @@ func (c *conn) negotiate() bool {
 			c.refused(causeTLSHandshake, fmt.Sprintf("TLS handshake failed: %.200s", err), false)
 		}
 		if !c.access.expelled.Load() {
-			c.life.on(eventClose) // linger, so that the client reads the alert
+			c.phase.on(eventClose) // linger, so that the client reads the alert
 		}
 		return false
 	}
@@ -93,7 +93,7 @@ func (c *conn) negotiate() bool {
 	c.socket.tls, c.access.transport = layer, transportTLS
 	layer.records.largest = 0 // tlsBytes covers the handshake's
 	c.chargeRecords()
-	c.waking.queued = false // only the start of the handshake was
+	c.startup.queued = false // only the start of the handshake was
 	state := layer.tls.ConnectionState()
 	if len(state.PeerCertificates) > 0 {
 		c.access.transport = transportMutualTLS
@@ -201,7 +201,7 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 	}
 	if !l.recordByRecord {
 		l.sealed = sealedPool.Get().(*[]byte)
-		l.socket.hold.awaitClient()
+		l.socket.slot.awaitClient()
 	}
 	if n, err = l.tls.Write(replies); err == nil {
 		var more int
@@ -214,7 +214,7 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 	if err == nil {
 		err = l.writeSealed()
 	}
-	l.socket.hold.resume()
+	l.socket.slot.resume()
 	sealedPool.Put(l.sealed)
 	l.sealed = nil
 	return n, err

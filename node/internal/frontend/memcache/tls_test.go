@@ -91,7 +91,7 @@ func TestTLSRecordsNeedNoFurtherInput(t *testing.T) {
 	_, addr := start(t, o)
 	nc, below := dialHeld(t, addr, config)
 	below.hold = true
-	for round := range 4 * trustAfter {
+	for round := range 4 * checkedReads {
 		requests := 1 + round*round
 		for range requests {
 			io.WriteString(nc, "version\r\n")

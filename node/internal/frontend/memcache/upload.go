@@ -30,7 +30,7 @@ func (c *conn) divert() bool {
 // shrink gives up the grown buffer, if any. What is pending must fit into the base buffer.
 func (c *conn) shrink() {
 	c.server.buffers.move(c.work, c.base[:])
-	c.hold.exchange(nil)
+	c.slot.exchange(nil)
 }
 
 func (c *conn) spooling() bool { return len(c.upload.blocks) > 0 }
@@ -66,9 +66,9 @@ func (c *conn) answerSpooled(n int) bool {
 	if !c.unspool(0, true) {
 		return false
 	}
-	c.hold.deferReply = true
+	c.slot.deferReply = true
 	ok := c.answer(0)
-	c.hold.deferReply = false
+	c.slot.deferReply = false
 	if c.r == c.w {
 		c.shrink()
 	}

@@ -270,11 +270,11 @@ func TestStopLogsTheInputThatItLeaves(t *testing.T) {
 func TestOnlyNoreplyWritesCountAsLeft(t *testing.T) {
 	for input, want := range map[string]int32{"get k\r\n": 0, olderSet: 0, "get k\r\n" + loadSet: 1} {
 		s := newStepped(t, "plaintext", nil)
-		s.life.on(eventRestrict)
+		s.phase.on(eventRestrict)
 		sendText(t, s.client, loadSet+input)
-		testwait.Until(t, "the connection ends", func() bool { s.resume(); return s.life.ending() })
-		if s.arrived.leftCommands != want {
-			t.Errorf("%.10q: %d commands count as left, want %d", input, s.arrived.leftCommands, want)
+		testwait.Until(t, "the connection ends", func() bool { s.resume(); return s.phase.ending() })
+		if s.stopWait.leftCommands != want {
+			t.Errorf("%.10q: %d commands count as left, want %d", input, s.stopWait.leftCommands, want)
 		}
 	}
 }
@@ -282,9 +282,9 @@ func TestOnlyNoreplyWritesCountAsLeft(t *testing.T) {
 func TestStopWaitsForALoadBetweenTwoReads(t *testing.T) {
 	s := newStepped(t, "plaintext", func(o *Options) { o.DrainTimeout = time.Hour })
 	defer s.close()
-	s.arrived.awaitedSince.Store(monotonic())
-	s.arrived.progressAt.Store(monotonic())
-	s.hold.since.Store(-monotonic() - int64(time.Hour)) // as by awaitRequest, but it cannot become old
+	s.stopWait.awaitedSince.Store(monotonic())
+	s.stopWait.progressAt.Store(monotonic())
+	s.slot.since.Store(-monotonic() - int64(time.Hour)) // as by awaitRequest, but it cannot become old
 	if !s.worthAwaiting() {
 		t.Error("a connection with a grown buffer counts as stalled")
 	}

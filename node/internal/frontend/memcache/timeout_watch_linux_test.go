@@ -43,8 +43,8 @@ func TestOnlyAClientThatWaitsAndClosesHasGivenUp(t *testing.T) {
 				time.Sleep(2 * minPatience)
 			}
 			testwait.Until(t, "the request is read", func() bool { s.resume(); return s.caller.Reads > 0 })
-			if s.close(); s.patience.gaveUp != c.gaveUp {
-				t.Errorf("gave up: %t", s.patience.gaveUp)
+			if s.close(); s.timeouts.gaveUp != c.gaveUp {
+				t.Errorf("gave up: %t", s.timeouts.gaveUp)
 			}
 		})
 	}

@@ -12,8 +12,8 @@ const (
 	lineUnchecked = notApplied + "no quorum has confirmed this node's clock since it started\r\n"
 )
 
-// waking is a connection's state for a Store that is starting.
-type waking struct {
+// startupWait is a connection's state for a Store that is starting.
+type startupWait struct {
 	// number orders the connections by their acceptance. entered is true while it is in startOrder.undone.
 	number  uint64
 	entered bool
@@ -36,18 +36,18 @@ type waking struct {
 // accepted in the order of their arrival, so the kernel is asked only until one is younger. Those of a Unix socket have
 // no age, and count as older until the queue has been empty.
 func (l *listening) noteQueued(c *conn) {
-	if l.caughtUp || c.waking.storeStarted {
+	if l.caughtUp || c.startup.storeStarted {
 		return
 	}
 	if c.socket.isUnix() {
 		l.caughtUp = l.shedder.queued() == 0
-		c.waking.queued = c.socket.unread() > 0
+		c.startup.queued = c.socket.unread() > 0
 		return
 	}
 	serving := time.Since(l.began)
 	age, hasInput := c.socket.queuedFor()
 	l.caughtUp = age < serving-queueTick
-	c.waking.queued = hasInput && age > serving
+	c.startup.queued = hasInput && age > serving
 }
 
 // queueTick is the longest tick of the kernel's clock, and so the error of queuedFor.
@@ -56,22 +56,22 @@ const queueTick = 10 * time.Millisecond
 // awaitStore runs Options.AwaitStart. The commands of one read share one wait, so that a pipeline is not held once for
 // each. Nothing is read meanwhile, which bounds the memory of held commands.
 func (c *conn) awaitStore() {
-	if c.waking.storeStarted || c.presence.waited&waitStart != 0 {
+	if c.startup.storeStarted || c.imposed.waited&waitStart != 0 {
 		return
 	}
-	c.hold.resume() // the client is not the one that stalls
+	c.slot.resume() // the client is not the one that stalls
 	c.server.order.enter(c)
 	waited, started := c.server.opt.AwaitStart(c.owner.ctx)
-	c.waking.storeStarted = started
+	c.startup.storeStarted = started
 	if waited {
 		c.server.waits.Add(1)
 	} else if started {
-		waited = c.waking.queued || c.waking.waits != c.server.waits.Load()
+		waited = c.startup.queued || c.startup.waits != c.server.waits.Load()
 	}
 	if waited {
 		c.endWait(waitStart)
 	}
-	if c.presence.closedIn&waitStart == 0 {
+	if c.imposed.closedIn&waitStart == 0 {
 		c.server.order.admit(c)
 	}
 }
@@ -79,7 +79,7 @@ func (c *conn) awaitStore() {
 // leftBeforeRetry reports that the client has closed while its held noreply commands were retried, because the wait
 // had ended before the Store started.
 func (c *conn) leftBeforeRetry() bool {
-	return !c.waking.storeStarted && c.presence.waited&waitStart != 0 && c.closedDuring(waitStart)
+	return !c.startup.storeStarted && c.imposed.waited&waitStart != 0 && c.closedDuring(waitStart)
 }
 
 // awaitClock precedes the conversion of an exptime, and returns a fault if Options.Now may still be wrong. The Store

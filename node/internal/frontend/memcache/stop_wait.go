@@ -18,8 +18,9 @@ import (
 // and a balancer adds two more buffers.
 const sendBuffers = 32 << 20
 
-// arrived is a connection's progress through its input. A stop's goroutine uses the atomics. Times are by monotonic.
-type arrived struct {
+// stopWait is a connection's progress through its input, for a stop that waits for it. The stop's goroutine uses the
+// atomics. Times are by monotonic.
+type stopWait struct {
 	// progressAt is when the connection became busy, or last had a mutation decided. It is 0 while it is idle.
 	progressAt atomic.Int64
 	// awaitedSince is when a stop began to wait for the connection, or 0.
@@ -43,8 +44,8 @@ func (s *Server) MarkInput() (pending func() bool) {
 	s.marked.Store(true)
 	var marked []*conn
 	for _, c := range s.conns {
-		if c.socket.pollable() && (c.arrived.progressAt.Load() != 0 || c.socket.unread() > 0) {
-			c.arrived.awaitedSince.CompareAndSwap(0, monotonic())
+		if c.socket.pollable() && (c.stopWait.progressAt.Load() != 0 || c.socket.unread() > 0) {
+			c.stopWait.awaitedSince.CompareAndSwap(0, monotonic())
 			marked = append(marked, c)
 		}
 	}
@@ -81,11 +82,11 @@ func (c *conn) screenStopping(b *batch) bool {
 	return false
 }
 
-func (a *arrived) awaited() bool { return a.awaitedSince.Load() != 0 }
+func (a *stopWait) awaited() bool { return a.awaitedSince.Load() != 0 }
 
 func (c *conn) worthAwaiting() bool {
-	a, now := &c.arrived, monotonic()
-	blocked := c.hold.since.Load() // it may be negated
+	a, now := &c.stopWait, monotonic()
+	blocked := c.slot.since.Load() // it may be negated
 	if !a.awaited() || blocked != 0 && now-max(blocked, -blocked) > int64(lastFor) {
 		return false
 	}
@@ -100,7 +101,7 @@ func (c *conn) worthAwaiting() bool {
 }
 
 // noteResults follows a group. Reads are no progress, because a stop that cuts them loses nothing.
-func (a *arrived) noteResults(ops []record.Op, results []record.Result) {
+func (a *stopWait) noteResults(ops []record.Op, results []record.Result) {
 	for i := range ops {
 		if ops[i].Mutates() && outcomeOf(results[i].Status) < endUnavailable {
 			a.progressAt.Store(monotonic())
@@ -112,13 +113,13 @@ func (a *arrived) noteResults(ops []record.Op, results []record.Result) {
 // noteIdle precedes a wait for input, and follows the close. A connection may wait without having found its socket
 // empty, so an awaited one looks.
 func (c *conn) noteIdle() {
-	a := &c.arrived
+	a := &c.stopWait
 	if a.awaited() {
 		if c.socket.unread() > 0 {
 			return
 		}
 		if c.work != nil { // the rest of a request is probably on its way
-			c.hold.awaitClient()
+			c.slot.awaitClient()
 			return
 		}
 		a.inBacklog = false
@@ -129,7 +130,7 @@ func (c *conn) noteIdle() {
 
 // noteBusy precedes a read. Most awaited connections soon become idle. Any other finds the end of its input.
 func (c *conn) noteBusy(now int64) {
-	a := &c.arrived
+	a := &c.stopWait
 	if a.progressAt.Load() == 0 {
 		a.progressAt.Store(now)
 	}
@@ -140,7 +141,7 @@ func (c *conn) noteBusy(now int64) {
 		return
 	}
 	if !a.inBacklog && !a.endless && now-a.awaitedSince.Load() >= int64(lastFor) {
-		c.hold.resume() // the client is not the one that stalls
+		c.slot.resume() // the client is not the one that stalls
 		a.inBacklog, a.endless = true, !c.readToPause(lastFor)
 		if a.endless && c.uses.noreply {
 			c.cutOff()
@@ -157,7 +158,7 @@ func (c *conn) noteBusy(now int64) {
 // cutOff makes the client's next send fail, and keeps the input that has been received. Otherwise a noreply client
 // would fill the buffers again while that input is carried out, and those writes would be lost without an error.
 func (c *conn) cutOff() {
-	c.arrived.cutOff = true
+	c.stopWait.cutOff = true
 	c.socket.writeErr = syscall.EPIPE // as the kernel would report; see conn.survives
 	c.socket.disconnect()
 }
@@ -165,7 +166,7 @@ func (c *conn) cutOff() {
 // cutOffAfterFailure follows a failed attempt at a noreply write. A stopping node is unlikely to take the next write,
 // so it cuts the client off: when the write has failed for good, or at once if Serve is ending.
 func (c *conn) cutOffAfterFailure(forGood bool) {
-	if c.server.marked.Load() && c.socket.pollable() && !c.arrived.cutOff && (forGood || c.ownerEnds()) {
+	if c.server.marked.Load() && c.socket.pollable() && !c.stopWait.cutOff && (forGood || c.ownerEnds()) {
 		c.readToPause(0)
 		c.cutOff()
 	}
@@ -217,8 +218,8 @@ func (b *backlog) left() int {
 // reset that those with a reply have failed.
 func (c *conn) noteUnanswered(entries []entry) {
 	for i := range entries {
-		if entries[i].noreply || c.life.late.Load() {
-			c.arrived.leftCommands++
+		if entries[i].noreply || c.phase.late.Load() {
+			c.stopWait.leftCommands++
 		}
 	}
 }
@@ -233,11 +234,11 @@ func (c *conn) countLeft() {
 		bytes += c.w - c.r + c.upload.len()
 	}
 	// An ordinary request that crosses the stop is no news: its client gets a reset, and repeats it.
-	cut := c.uses.noreply || c.life.late.Load() || errors.Is(c.socket.writeErr, os.ErrDeadlineExceeded)
-	if cut && (bytes > 0 || c.arrived.leftCommands > 0) {
+	cut := c.uses.noreply || c.phase.late.Load() || errors.Is(c.socket.writeErr, os.ErrDeadlineExceeded)
+	if cut && (bytes > 0 || c.stopWait.leftCommands > 0) {
 		left := &c.owner.left
 		left.connections.Add(1)
-		left.commands.Add(int64(c.arrived.leftCommands))
+		left.commands.Add(int64(c.stopWait.leftCommands))
 		left.bytes.Add(int64(bytes))
 	}
 }

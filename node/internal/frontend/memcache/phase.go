@@ -6,8 +6,8 @@ import (
 	"kai/node/internal/base/invariant"
 )
 
-// life says which commands a connection still accepts, and how its socket ends. DESIGN.md has the diagram.
-type life struct {
+// phase says which commands a connection still accepts, and how its socket ends. DESIGN.md has the diagram.
+type phase struct {
 	state state
 	// late means that DrainTimeout has passed: nobody waits for replies, and the Store is asked for nothing more. It is
 	// not a state, because another goroutine sets it and it can coincide with any of them.
@@ -68,7 +68,7 @@ var transitions = [numStates][numEvents]state{
 }
 
 // on changes the state. An event that cannot occur violates an invariant, and leaves the state as it is.
-func (l *life) on(e event) {
+func (l *phase) on(e event) {
 	if next := transitions[l.state][e]; next != 0 {
 		l.state = next
 	} else if invariant.Enabled {
@@ -77,9 +77,9 @@ func (l *life) on(e event) {
 }
 
 // ending reports whether the connection parses no further command.
-func (l *life) ending() bool { return l.state >= stateClosing }
+func (l *phase) ending() bool { return l.state >= stateClosing }
 
 // noreplyOnly reports whether an operation that has a reply aborts the connection.
-func (l *life) noreplyOnly() bool {
+func (l *phase) noreplyOnly() bool {
 	return l.state == stateNoreplyOnly || l.state == stateClosingNoreplyOnly
 }

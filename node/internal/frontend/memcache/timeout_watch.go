@@ -8,8 +8,8 @@ import "time"
 // minPatience is below the timeouts of common client libraries, and above the time that a script takes to exit.
 const minPatience = 40 * time.Millisecond
 
-// patience is a connection's state for the shedder.
-type patience struct {
+// timeoutWatch tells the shedder whether a client has given up before its reply.
+type timeoutWatch struct {
 	asked  bool // input whose wait was measured has yet to get a reply
 	gaveUp bool
 }
@@ -17,18 +17,18 @@ type patience struct {
 // reportWait takes the time for which the input that was just read has waited.
 func (c *conn) reportWait(now int64, wait time.Duration) {
 	c.owner.shedder.noteRead(now, wait)
-	c.patience.asked = true
+	c.timeouts.asked = true
 }
 
 // reportReply precedes a write. Only the first reply to some input is judged, because the client's acknowledgement of
 // it would hide the time of a close.
 func (c *conn) reportReply() {
-	p := &c.patience
+	p := &c.timeouts
 	if !p.asked || p.gaveUp {
 		return
 	}
 	now := monotonic()
-	p.gaveUp = now-c.arrival.at >= int64(minPatience) && c.closedAfterWaiting()
+	p.gaveUp = now-c.input.at >= int64(minPatience) && c.closedAfterWaiting()
 	p.asked = false
 	if p.gaveUp {
 		c.owner.shedder.noteWaste(now)
@@ -39,7 +39,7 @@ func (c *conn) reportReply() {
 
 // closedAfterWaiting reports whether the client has waited for the reply that is ready, and has then closed.
 func (c *conn) closedAfterWaiting() bool {
-	if c.life.ending() || !c.socket.peerClosed() {
+	if c.phase.ending() || !c.socket.peerClosed() {
 		return false
 	}
 	// A reset has no time, and TLS sends data with its close. But nobody asks for a value without waiting for it.
@@ -49,7 +49,7 @@ func (c *conn) closedAfterWaiting() bool {
 
 // reportEnd returns the credit of a connection that has been of use to its client.
 func (c *conn) reportEnd() {
-	if c.owner != nil && c.session != nil && !c.patience.gaveUp {
+	if c.owner != nil && c.session != nil && !c.timeouts.gaveUp {
 		c.owner.shedder.addCredit(monotonic(), 1)
 	}
 }
