@@ -64,7 +64,8 @@ observe: ## Run Prometheus with Kai's alerts against the local cluster (OBSERVE_
 
 docs: ## Regenerate docs/reference and the protocol's transcripts
 	UPDATE_DOCS=1 go test -count=1 -run 'Reference|Transcripts' \
-	  ./node/internal/replication/quorum ./node/internal/host/config ./node/internal/ops/observe ./node/console ./node/cmd/kai
+	  ./node/internal/replication/quorum ./node/internal/host/config ./node/internal/ops/observe ./node/console \
+	  ./node/internal/ops/web ./node/cmd/kai
 
 dashboards: ## Regenerate the Grafana dashboards in telemetry/dashboards
 	go run -C telemetry/dashboards/generate .
@@ -209,7 +210,7 @@ prove-aws-remove: ## Finish the removal after prove-aws was killed
 ##@ Console (needs Node.js 26 and npm; the tests also need Linux and Chromium)
 .PHONY: console-tools console console-lint console-test screenshot screenshot-trace
 
-UI       := node/console/ui
+UI       := node/internal/ops/web/ui
 UI_TOOLS := $(UI)/node_modules/.package-lock.json
 
 $(UI_TOOLS): $(UI)/package.json $(UI)/package-lock.json
@@ -217,7 +218,7 @@ $(UI_TOOLS): $(UI)/package.json $(UI)/package-lock.json
 
 console-tools: $(UI_TOOLS)
 
-console: $(UI_TOOLS) ## Format node/console/ui and bundle it into node/console/page
+console: $(UI_TOOLS) ## Format node/internal/ops/web/ui and bundle it into node/internal/ops/web/page
 	cd $(UI) && npm run --silent build
 
 console-lint: $(UI_TOOLS) ## Check the console's format, types and lint, its bundle, and the dashboards against Grafana's schema

@@ -31,7 +31,7 @@ updates:
         patterns: ["*"]
 
   - package-ecosystem: npm
-    directories: [/node/console/ui, /node/e2e/clients]
+    directories: [/node/internal/ops/web/ui, /node/e2e/clients]
     schedule: { interval: monthly }
     groups:
       tools:

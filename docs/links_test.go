@@ -69,8 +69,8 @@ func resolves(tree fs.FS, from, target string) bool {
 // walk visits every page, and every source file that may cite one.
 func walk(t *testing.T, tree fs.FS, visit func(name, text string)) {
 	t.Helper()
-	ignored := []string{".git", "bin", "data", "dist", "run", "vendor", "node/console/ui/node_modules",
-		"node/console/ui/test-results"}
+	ignored := []string{".git", "bin", "data", "dist", "run", "vendor", "node/internal/ops/web/ui/node_modules",
+		"node/internal/ops/web/ui/test-results"}
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:

@@ -8,14 +8,15 @@ import (
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/observe"
+	"kai/node/internal/ops/web"
 )
 
-func (n *node) newConsole(l net.Listener) *console.Server {
-	o := console.Options{Listener: l, Source: n.consoleSource(), Access: n.access, Logger: n.log}
+func (n *node) newConsole(l net.Listener) *web.Server {
+	o := web.Options{Listener: l, Source: n.consoleSource(), Access: n.access, Logger: n.log}
 	if trusted := n.cfg.ProxyProtocolFrom.Prefixes(); len(trusted) > 0 {
 		o.Balancers = proxy.Trusted(trusted)
 	}
-	return console.New(o)
+	return web.New(o)
 }
 
 func (n *node) consoleSource() admin.Source {

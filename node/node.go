@@ -29,6 +29,7 @@ import (
 	"kai/node/internal/member"
 	"kai/node/internal/ops/health"
 	"kai/node/internal/ops/observe"
+	"kai/node/internal/ops/web"
 	"kai/node/internal/storage/handover"
 	"kai/node/internal/storage/store"
 )
@@ -50,7 +51,7 @@ type node struct {
 
 	credentials config.Credentials
 	userUsage   func() []console.UserUsage // nil without KAI_AUTH_FILE
-	access      *console.Access
+	access      *web.Access
 
 	wrongTokens atomic.Uint64 // on the admin port
 

@@ -8,6 +8,7 @@ import (
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/trust"
 	"kai/node/internal/ops/health"
+	"kai/node/internal/ops/web"
 )
 
 // restrictPeerPorts applies config.RestrictPeerPorts, and logs how to open the ports that it closes.
@@ -47,7 +48,7 @@ func (n *node) protectAdminPort() error {
 	if err != nil {
 		return err
 	}
-	n.access = &console.Access{Tokens: n.credentials.Tokens, ClusterTokens: derived}
+	n.access = &web.Access{Tokens: n.credentials.Tokens, ClusterTokens: derived}
 	n.access.OnWrongToken = func() { n.wrongTokens.Add(1) }
 	if n.cfg.AdminReadToken.IsSet() && !n.cfg.AdminToken.IsSet() {
 		n.log.Warn("the admin port is read-only, so drain, recover, seal and restore will be refused",

@@ -1,3 +1,4 @@
+// Package console has the types of a node's HTTP API, and a client for it.
 package console
 
 import (
@@ -16,6 +17,10 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 )
 
+// ActionHeader must be present, with any value, in a request that changes something. A page of another site cannot
+// send it, because the admin port never grants a CORS preflight.
+const ActionHeader = "Kai-Action"
+
 // ErrUnreachable means that no node answered at the address.
 var ErrUnreachable = errors.New("no node answers")
 
@@ -29,6 +34,12 @@ type denied struct{}
 
 func (denied) Error() string { return "access denied" }
 func (denied) Unwrap() error { return ErrRefused }
+
+// statusError is an unexpected HTTP status.
+type statusError struct {
+	error
+	code int
+}
 
 // ErrTLS means that the node's certificate is not trusted, or that the node does not speak TLS.
 var ErrTLS = errors.New("no secure connection")
@@ -151,8 +162,8 @@ func (c Client) send(ctx context.Context, method, path string, body io.Reader, i
 		}
 	}
 	if res.StatusCode != http.StatusOK && res.StatusCode != http.StatusServiceUnavailable {
-		return withStatus(res.StatusCode,
-			fmt.Errorf("%s%s returned %s: check that this is the admin port of a node", c.URL(), path, res.Status))
+		err := fmt.Errorf("%s%s returned %s: check that this is the admin port of a node", c.URL(), path, res.Status)
+		return statusError{err, res.StatusCode}
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(into); err != nil {
 		return fmt.Errorf("%s%s did not return a Kai response: %w", c.URL(), path, err)

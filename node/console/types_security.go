@@ -36,3 +36,15 @@ type ReloadedFile struct {
 	// Expires is the end of the validity of the certificate in use.
 	Expires *time.Time `json:"expires,omitempty"`
 }
+
+// Session tells a caller what it may do. A caller who may not even read gets 401 or 403 instead.
+type Session struct {
+	// Role is "admin" or "read" for the token that the caller sent, or "anonymous" on a node without tokens.
+	Role string `json:"role"`
+	// CanChange says whether the console may send POST requests. If not, ChangeRefusal names the fix.
+	CanChange     bool   `json:"can_change"`
+	ChangeRefusal string `json:"change_refusal,omitempty"`
+	// CanReadKeys says whether the caller may use routes that reveal keys. If not, KeysRefusal names the fix.
+	CanReadKeys bool   `json:"can_read_keys"`
+	KeysRefusal string `json:"keys_refusal,omitempty"`
+}

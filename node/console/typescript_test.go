@@ -18,7 +18,7 @@ var consoleTypes = []any{
 
 // TestTypeScriptReference keeps the console's types equal to what encoding/json makes of the Go structs.
 func TestTypeScriptReference(t *testing.T) {
-	const path = "ui/src/api/types.ts"
+	const path = "../internal/ops/web/ui/src/api/types.ts"
 	var g typeScript
 	for _, v := range consoleTypes {
 		g.name(t, reflect.TypeOf(v))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/ops/web"
 )
 
 // countingNode serves a fake node, and counts the requests to it. With drop, a changing request gets no response.
@@ -17,7 +18,7 @@ func countingNode(t *testing.T, c *cluster, drop bool) (addr string, requests *a
 		if requests.Add(1); drop && r.Method == http.MethodPost {
 			panic(http.ErrAbortHandler)
 		}
-		console.Handler(c).ServeHTTP(w, r)
+		web.Handler(c).ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String(), requests

@@ -24,6 +24,7 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/ops/web"
 	"kai/node/record"
 )
 
@@ -63,7 +64,7 @@ func TestCreateThatNobodyTakes(t *testing.T) {
 		"waiting for 3 nodes":    {Cluster: console.Cluster{Founding: "waiting for 3 nodes, 1 are here"}, Backup: &console.Backup{}},
 		"without KAI_BACKUP_URL": {Cluster: console.Cluster{ID: "c", Partitions: 4}},
 	} {
-		server := httptest.NewServer(console.Handler(source{status: st}))
+		server := httptest.NewServer(web.Handler(source{status: st}))
 		defer server.Close()
 		dir := usedDirectory(t)
 		code, _, errs := command(t, nil, nil, "backup", "create", "--url", "file://"+dir, "--admin", server.Listener.Addr().String(), "--wait", "1ms")
@@ -84,7 +85,7 @@ func TestCreateAfterTheEnd(t *testing.T) {
 	if _, err := backup.Seal(t.Context(), b, "kai", backup.Sealed{Generation: 2, Cluster: "c", Snapshot: "last"}); err != nil {
 		t.Fatal(err)
 	}
-	server := httptest.NewServer(console.Handler(source{status: console.Status{Cluster: console.Cluster{ID: "c", Name: "kai", Generation: 2, Partitions: 4}, Backup: &console.Backup{URL: "file://" + dir}}}))
+	server := httptest.NewServer(web.Handler(source{status: console.Status{Cluster: console.Cluster{ID: "c", Name: "kai", Generation: 2, Partitions: 4}, Backup: &console.Backup{URL: "file://" + dir}}}))
 	defer server.Close()
 	code, _, errs := command(t, nil, nil, "backup", "create", "--url", "file://"+dir, "--admin", server.Listener.Addr().String(), "--wait", "1ms")
 	if _, err := os.Stat(filepath.Join(dir, "snapshots")); code != exitFailure || !strings.Contains(errs, "has ended, with snapshot last") || err == nil {
@@ -98,7 +99,7 @@ func TestCreateIsOfTheNodes(t *testing.T) {
 	environ := map[string]string{"KAI_BACKUP_KEY": base64.StdEncoding.EncodeToString(make([]byte, backup.KeySize))}
 	for _, key := range []string{"theirs", ""} {
 		dir, now := usedDirectory(t), time.Now().UTC().Add(-time.Hour)
-		server := httptest.NewServer(console.Handler(source{status: console.Status{Now: now, Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: "file://" + dir, Key: key}}}))
+		server := httptest.NewServer(web.Handler(source{status: console.Status{Now: now, Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: "file://" + dir, Key: key}}}))
 		defer server.Close()
 		if code, _, errs := command(t, environ, nil, "backup", "create", "--name", "one", "--url", "file://"+dir, "--admin", server.Listener.Addr().String(), "--wait", "1ms"); code != exitFailure {
 			t.Fatalf("%d %s", code, errs)
@@ -119,7 +120,7 @@ func TestCreateOfAnEarlierBuild(t *testing.T) {
 	dir := usedDirectory(t)
 	url := "file://" + dir
 	environ := map[string]string{"KAI_BACKUP_KEY": base64.StdEncoding.EncodeToString(make([]byte, backup.KeySize))}
-	server := httptest.NewServer(console.Handler(source{status: console.Status{Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: url}}}))
+	server := httptest.NewServer(web.Handler(source{status: console.Status{Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: url}}}))
 	defer server.Close()
 	if code, _, errs := command(t, environ, nil, "backup", "create", "--name", "one", "--url", url, "--admin", server.Listener.Addr().String(), "--wait", "1ms"); code != exitFailure {
 		t.Fatalf("%d %s", code, errs)
@@ -144,7 +145,7 @@ func TestCreateTwice(t *testing.T) {
 		"s3://other": "warning: node n1 uses s3://other, not file://" + dir +
 			"; unless these are the same bucket, no node will take this snapshot\n" + twice,
 	} {
-		server := httptest.NewServer(console.Handler(source{status: console.Status{NodeID: "n1", Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: bucket}}}))
+		server := httptest.NewServer(web.Handler(source{status: console.Status{NodeID: "n1", Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: bucket}}}))
 		defer server.Close()
 		code, _, errs := command(t, nil, nil, "backup", "create", "--name", "one", "--url", "file://"+dir, "--admin", server.Listener.Addr().String())
 		if code != exitFailure || errs != said {

@@ -21,6 +21,7 @@ import (
 	"kai/node"
 	"kai/node/console"
 	"kai/node/internal/host/config"
+	"kai/node/internal/ops/web"
 )
 
 // command runs kai with args in an environment; run stands for the node.
@@ -144,7 +145,7 @@ func closedPort(t *testing.T) string {
 }
 
 type source struct {
-	console.Source
+	web.Source
 	status  console.Status
 	reasons []string
 	ready   bool // in spite of them
@@ -165,7 +166,7 @@ func TestStatusAndHealthcheck(t *testing.T) {
 		Refusals:         []console.RefusalCount{{Cause: "expiration_disabled", Count: 4, Fix: "set KAI_EXPIRATION"}},
 		SingleZoneQuorum: 5,
 	}}
-	server := httptest.NewServer(console.Handler(s))
+	server := httptest.NewServer(web.Handler(s))
 	defer server.Close()
 	environ := map[string]string{"KAI_ADMIN_LISTEN": server.Listener.Addr().String()}
 	code, out, errs := command(t, environ, nil, "healthcheck")
@@ -194,7 +195,7 @@ func TestStatusAndHealthcheck(t *testing.T) {
 func TestStatusByTheNodesClock(t *testing.T) {
 	now := time.Now().UTC().Add(-3 * time.Hour)
 	newest := now.Add(-time.Hour)
-	server := httptest.NewServer(console.Handler(source{status: console.Status{Now: now, Started: now.Add(-time.Minute), Backup: &console.Backup{URL: "s3://b", Newest: &newest}}}))
+	server := httptest.NewServer(web.Handler(source{status: console.Status{Now: now, Started: now.Add(-time.Minute), Backup: &console.Backup{URL: "s3://b", Newest: &newest}}}))
 	defer server.Close()
 	code, out, errs := command(t, nil, nil, "status", "--admin", server.Listener.Addr().String())
 	if code != exitOK || !strings.Contains(out, "up 1m0s") || !strings.Contains(out, "newest snapshot 1h0m0s old") {
@@ -204,7 +205,7 @@ func TestStatusByTheNodesClock(t *testing.T) {
 
 // A node may serve most partitions, and lack quorums of some.
 func TestStatusOfAReadyNodeThatLacksSome(t *testing.T) {
-	server := httptest.NewServer(console.Handler(source{ready: true, reasons: []string{"no quorum in reach for 2 of 64 partitions"}}))
+	server := httptest.NewServer(web.Handler(source{ready: true, reasons: []string{"no quorum in reach for 2 of 64 partitions"}}))
 	defer server.Close()
 	code, out, errs := command(t, nil, nil, "status", "--admin", server.Listener.Addr().String())
 	if code != exitOK || !strings.Contains(out, " ready, but no quorum in reach for 2 of 64 partitions,") {
@@ -213,7 +214,7 @@ func TestStatusOfAReadyNodeThatLacksSome(t *testing.T) {
 }
 
 func TestHealthcheckReady(t *testing.T) {
-	server := httptest.NewServer(console.Handler(source{}))
+	server := httptest.NewServer(web.Handler(source{}))
 	defer server.Close()
 	for _, wait := range []string{"0s", "1m"} {
 		if code, out, errs := command(t, nil, nil, "healthcheck", "--wait", wait, "--admin", server.Listener.Addr().String()); code != exitOK || out+errs != "" {

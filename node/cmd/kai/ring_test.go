@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/ops/web"
 )
 
 // cluster is a fake node that can do all; Ring, and Drain during a drain, make one step.
@@ -73,7 +74,7 @@ func (c *cluster) Recover() (console.Recovery, error) {
 }
 
 func (c *cluster) serve(t *testing.T) (admin string) {
-	server := httptest.NewServer(console.Handler(c))
+	server := httptest.NewServer(web.Handler(c))
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String()
 }
@@ -281,7 +282,7 @@ func TestDrainGoesOn(t *testing.T) {
 func TestDrainIsPatient(t *testing.T) {
 	c := &cluster{ring: exampleRing(), drain: console.Drain{NodeID: "0123456789abcdef", Partitions: 96}}
 	c.step = func(c *cluster) { c.drain.Partitions = 0 }
-	node, silent, asked := console.Handler(c), false, 0
+	node, silent, asked := web.Handler(c), false, 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && r.URL.Path == "/api/drain" {
 			if asked++; asked == 1 || silent {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/ops/web"
 )
 
 func TestOnlyANodeWithoutAClusterIsIdle(t *testing.T) {
@@ -23,7 +24,7 @@ func TestOnlyANodeWithoutAClusterIsIdle(t *testing.T) {
 	} {
 		var status console.Status
 		status.Lifecycle.State, status.Cluster.ID = tt.state, tt.cluster
-		server := httptest.NewServer(console.Handler(source{status: status}))
+		server := httptest.NewServer(web.Handler(source{status: status}))
 		addr := server.Listener.Addr().String()
 		if got := (app{}).isIdle(t.Context(), addr); got != tt.want {
 			t.Errorf("a node that %s is idle: %v", tt.name, got)

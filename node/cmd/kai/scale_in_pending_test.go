@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/ops/web"
 )
 
 func TestScaleInCountsPodsThatDNSDoesNotList(t *testing.T) {
@@ -27,7 +28,7 @@ func TestScaleInCountsPodsThatDNSDoesNotList(t *testing.T) {
 			var addrs []string
 			for _, n := range running {
 				status := console.Status{NodeID: n.ID, Nodes: tt.nodes}
-				server := httptest.NewServer(console.Handler(source{status: status}))
+				server := httptest.NewServer(web.Handler(source{status: status}))
 				defer server.Close()
 				addrs = append(addrs, server.Listener.Addr().String())
 			}

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"kai/node"
-	"kai/node/console"
+	"kai/node/internal/ops/web"
 )
 
 // machine is a root directory with the package's settings file.
@@ -90,7 +90,7 @@ func TestEnvironmentOverridesTheSettingsFile(t *testing.T) {
 		if r.URL.Path == "/readyz" {
 			sent <- r.Header.Get("Authorization")
 		}
-		console.Handler(source{}).ServeHTTP(w, r)
+		web.Handler(source{}).ServeHTTP(w, r)
 	}))
 	defer server.Close()
 	for variable, want := range map[string]string{

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/ops/web"
 	"kai/node/internal/replication/quorum"
 )
 
@@ -33,7 +34,7 @@ func (t *tracer) Requests(class string, limit int) ([]console.Request, error) {
 
 func TestTrace(t *testing.T) {
 	fake := &tracer{}
-	server := httptest.NewServer(console.Handler(fake))
+	server := httptest.NewServer(web.Handler(fake))
 	defer server.Close()
 	addr := strings.TrimPrefix(server.URL, "http://")
 	code, out, errs := command(t, map[string]string{}, nil, "trace", "slow", "-n", "9", "--admin", addr)

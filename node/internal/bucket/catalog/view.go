@@ -40,7 +40,7 @@ type ViewOptions struct {
 	Poll   func()
 }
 
-// View shows a node's bucket to the console, and starts snapshots for it. It implements console.BackupManager and is
+// View shows a node's bucket to the console, and starts snapshots for it. It implements web.BackupManager and is
 // safe for concurrent use.
 //
 // The bucket is read only while somebody asks, by one goroutine, so the cost does not grow with the number of viewers.
@@ -204,7 +204,7 @@ func (v *View) unavailable(st console.Status) error {
 	return nil
 }
 
-// Backups implements console.BackupManager.
+// Backups implements web.BackupManager.
 func (v *View) Backups(ctx context.Context) console.Backups {
 	st := v.o.Status()
 	b := console.Backups{
@@ -242,7 +242,7 @@ func (v *View) Backups(ctx context.Context) console.Backups {
 	return b
 }
 
-// StartSnapshot implements console.BackupManager.
+// StartSnapshot implements web.BackupManager.
 func (v *View) StartSnapshot(ctx context.Context, confirm string) (console.SnapshotStart, error) {
 	st := v.o.Status()
 	if err := v.unavailable(st); err != nil {

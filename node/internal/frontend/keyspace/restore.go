@@ -33,7 +33,7 @@ const (
 // recordReader returns the next record of a restore request, or io.EOF.
 type recordReader = func() (key, enc []byte, err error)
 
-// Restorer implements console.Restorer.
+// Restorer implements web.Restorer.
 type Restorer struct {
 	Keys *Keyspace
 	// Open opens the sessions that write the records. A node passes that of admission control, which slows restores to
@@ -41,10 +41,10 @@ type Restorer struct {
 	Open session.Opener
 }
 
-// MaxRecord implements console.Restorer.
+// MaxRecord implements web.Restorer.
 func (to Restorer) MaxRecord() int { return to.Keys.opts.MaxValueBytes + record.Overhead }
 
-// Restore implements console.Restorer. Each record is written by an ordinary consensus round.
+// Restore implements web.Restorer. Each record is written by an ordinary consensus round.
 func (to Restorer) Restore(
 	ctx context.Context, opts console.RestoreOptions, next recordReader,
 ) (console.Restoration, error) {

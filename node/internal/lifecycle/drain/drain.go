@@ -102,7 +102,7 @@ func (d *Drainer) PeerUp() {
 	}
 }
 
-// Drain implements console.Drainer.
+// Drain implements web.Drainer.
 func (d *Drainer) Drain() console.Drain {
 	status := console.Drain{NodeID: string(d.o.Self), Asked: d.Draining()}
 	if c := d.cluster.Load(); c != nil {
@@ -113,7 +113,7 @@ func (d *Drainer) Drain() console.Drain {
 	return status
 }
 
-// SetDrain implements console.Drainer. A drain does not survive a restart.
+// SetDrain implements web.Drainer. A drain does not survive a restart.
 func (d *Drainer) SetDrain(on, shrink bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

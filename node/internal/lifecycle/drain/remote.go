@@ -16,7 +16,7 @@ const (
 	remoteTimeout = 5 * time.Second
 )
 
-// Remote implements console.NodeDrainer over the peer links.
+// Remote implements web.NodeDrainer over the peer links.
 type Remote struct {
 	local   *Drainer
 	queries *query.Service
@@ -39,7 +39,7 @@ func NewRemote(d *Drainer, queries *query.Service) Remote {
 	return Remote{d, queries}
 }
 
-// DrainNode implements console.NodeDrainer.
+// DrainNode implements web.NodeDrainer.
 func (r Remote) DrainNode(ctx context.Context, node string, on, shrink bool) (console.Drain, error) {
 	info, known := r.local.o.View().Find(ring.NodeID(node))
 	if !known {

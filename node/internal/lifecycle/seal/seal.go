@@ -75,7 +75,7 @@ type Cluster struct {
 	Locks func() bool
 }
 
-// Seal changes the seal state in a safe order. It implements console.Sealer and is safe for concurrent use.
+// Seal changes the seal state in a safe order. It implements web.Sealer and is safe for concurrent use.
 type Seal struct {
 	o       Options
 	current atomic.Pointer[console.Sealing]

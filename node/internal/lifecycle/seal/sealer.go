@@ -18,7 +18,7 @@ import (
 // settleConcurrency is how many partitions Settle compares at once.
 const settleConcurrency = 8
 
-// Seal implements console.Sealer.
+// Seal implements web.Sealer.
 func (s *Seal) Seal(ctx context.Context, clusterID string, state console.SealState) (console.Sealing, error) {
 	c, err := s.memberOf(clusterID)
 	if err == nil && state != "" {
@@ -52,7 +52,7 @@ func (s *Seal) permit(ctx context.Context, c *Cluster, state console.SealState) 
 	return nil
 }
 
-// Settle implements console.Sealer.
+// Settle implements web.Sealer.
 func (s *Seal) Settle(ctx context.Context, clusterID string) (console.Sealing, error) {
 	now := *s.current.Load()
 	c, err := s.memberOf(clusterID)

@@ -80,13 +80,13 @@ func New(o Options) *Admin {
 // Attach marks the data path as open.
 func (a *Admin) Attach(c Cluster) { a.cluster.Store(&c) }
 
-// Ready implements console.Source.
+// Ready implements web.Source.
 func (a *Admin) Ready() (ready bool, reasons []string) { return a.o.Lifecycle.Ready() }
 
 // Settled is what /settledz answers.
 func (a *Admin) Settled(ctx context.Context) console.Settlement { return a.o.Lifecycle.Settled(ctx) }
 
-// Ring implements console.Source.
+// Ring implements web.Source.
 func (a *Admin) Ring() console.Ring {
 	r := console.Ring{NodeID: string(a.o.Self), Nodes: []console.RingNode{}}
 	c := a.cluster.Load()
@@ -97,7 +97,7 @@ func (a *Admin) Ring() console.Ring {
 	return r
 }
 
-// Plan implements console.Source.
+// Plan implements web.Source.
 func (a *Admin) Plan(q console.PlanQuery) (console.Plan, error) {
 	if c := a.cluster.Load(); c != nil {
 		return c.Topology.Plan(q)
@@ -105,7 +105,7 @@ func (a *Admin) Plan(q console.PlanQuery) (console.Plan, error) {
 	return console.Plan{}, cluster.ErrNotBootstrapped
 }
 
-// Lost implements console.Source.
+// Lost implements web.Source.
 func (a *Admin) Lost() console.Recovery {
 	r, c := a.withoutBucket(false), a.cluster.Load()
 	switch {
@@ -118,7 +118,7 @@ func (a *Admin) Lost() console.Recovery {
 	return r
 }
 
-// Recover implements console.Source. A recovery continues if its caller disconnects.
+// Recover implements web.Source. A recovery continues if its caller disconnects.
 func (a *Admin) Recover() (console.Recovery, error) {
 	if c := a.cluster.Load(); c != nil {
 		return c.Topology.Recover(context.Background())

@@ -4,33 +4,34 @@ import (
 	"net/http"
 
 	"kai/node/console"
+	"kai/node/internal/ops/web"
 )
 
 // Source combines Admin with the components that answer admin requests themselves.
 type Source struct {
 	*Admin
-	console.Drainer
-	console.KeyInspector
-	console.BackupManager
-	console.NodeDrainer
-	console.Overview
-	console.Sealer
-	console.Restorer
-	console.Tracer
-	console.ClusterTracer
-	console.Registrar
+	web.Drainer
+	web.KeyInspector
+	web.BackupManager
+	web.NodeDrainer
+	web.Overview
+	web.Sealer
+	web.Restorer
+	web.Tracer
+	web.ClusterTracer
+	web.Registrar
 	Protection     func() console.Security
 	MetricsHandler http.Handler
 	Config         []console.Setting
 }
 
-var _ console.Source = Source{}
+var _ web.Source = Source{}
 
-// Metrics implements console.Source.
+// Metrics implements web.Source.
 func (s Source) Metrics() http.Handler { return s.MetricsHandler }
 
-// Settings implements console.Source.
+// Settings implements web.Source.
 func (s Source) Settings() []console.Setting { return s.Config }
 
-// Security implements console.Source.
+// Security implements web.Source.
 func (s Source) Security() console.Security { return s.Protection() }

@@ -11,7 +11,7 @@ import (
 	"kai/node/internal/lifecycle"
 )
 
-// Status implements console.Source. While partitions move, it asks the other nodes for their progress.
+// Status implements web.Source. While partitions move, it asks the other nodes for their progress.
 func (a *Admin) Status() console.Status {
 	st := a.LocalStatus()
 	if c := a.cluster.Load(); c != nil {

@@ -68,7 +68,7 @@ func (m *Monitor) record(e event) {
 	m.events.merge(e)
 }
 
-// Events implements console.Overview.
+// Events implements web.Overview.
 func (m *Monitor) Events(limit int) console.Events {
 	m.pulled.get(2*time.Second, m.pullEvents)
 	out := console.Events{NodeID: string(m.o.Self), Events: []console.Event{}}

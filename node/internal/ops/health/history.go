@@ -46,7 +46,7 @@ func newSeries() *series {
 	return &series{steps: map[int64]*mergedStep{}, cursors: map[ring.NodeID]int64{}}
 }
 
-// History implements console.Overview.
+// History implements web.Overview.
 func (m *Monitor) History(node string, since int64) (console.History, error) {
 	s, err := m.seriesOf(node)
 	if err != nil {

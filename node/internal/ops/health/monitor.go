@@ -62,7 +62,7 @@ type Cluster struct {
 	NewestSnapshot func() time.Time
 }
 
-// Monitor implements console.Overview. It is safe for concurrent use.
+// Monitor implements web.Overview. It is safe for concurrent use.
 type Monitor struct {
 	o       Options
 	cluster atomic.Pointer[Cluster]
@@ -213,13 +213,13 @@ func (m *Monitor) survey() *survey {
 	})
 }
 
-// Health implements console.Overview.
+// Health implements web.Overview.
 func (m *Monitor) Health() console.Health { return m.survey().health() }
 
-// Ownership implements console.Overview.
+// Ownership implements web.Overview.
 func (m *Monitor) Ownership() console.Ownership { return m.survey().ownership() }
 
-// Nodes implements console.Overview.
+// Nodes implements web.Overview.
 func (m *Monitor) Nodes() console.Nodes {
 	f := &m.survey().facts
 	out := console.Nodes{NodeID: f.Status.NodeID, At: f.Status.Now, Nodes: []console.NodeDetail{}}

@@ -47,7 +47,7 @@ type Options struct {
 	Cluster func() *Cluster
 }
 
-// Inspector implements console.KeyInspector. It is safe for concurrent use.
+// Inspector implements web.KeyInspector. It is safe for concurrent use.
 type Inspector struct{ o Options }
 
 var errNoDataPath = errors.New("the node has not joined a cluster or is still loading its data: see kai status")
@@ -61,7 +61,7 @@ func New(o Options) *Inspector {
 	return in
 }
 
-// InspectKey implements console.KeyInspector.
+// InspectKey implements web.KeyInspector.
 func (in *Inspector) InspectKey(ctx context.Context, key []byte) (console.KeyInspection, error) {
 	c := in.o.Cluster()
 	if c == nil {

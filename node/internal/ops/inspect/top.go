@@ -46,7 +46,7 @@ func (in *Inspector) answerCorrect(_ context.Context, q correction) (struct{}, e
 	return struct{}{}, nil
 }
 
-// TopKeys implements console.KeyInspector.
+// TopKeys implements web.KeyInspector.
 func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, error) {
 	c := in.o.Cluster()
 	if c == nil {

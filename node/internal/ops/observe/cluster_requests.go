@@ -47,7 +47,7 @@ func NewRequestGatherer(t *Tracer, queries *query.Service, view func() *ring.Vie
 	return &RequestGatherer{queries, view, t.o.Self}
 }
 
-// ClusterRequests implements console.ClusterTracer.
+// ClusterRequests implements web.ClusterTracer.
 func (g *RequestGatherer) ClusterRequests(
 	ctx context.Context, filter console.RequestFilter,
 ) (console.ClusterRequests, error) {

@@ -19,7 +19,7 @@ var (
 	errNotRecording = errors.New("this node records no requests because KAI_TRACE_SLOW is 0; set it to a duration")
 )
 
-// Requests implements console.Tracer. A batch is represented by the request that waited longest. Internal requests
+// Requests implements web.Tracer. A batch is represented by the request that waited longest. Internal requests
 // follow those of clients.
 func (t *Tracer) Requests(class string, limit int) ([]console.Request, error) {
 	c, ok := flight.ClassOf(class)

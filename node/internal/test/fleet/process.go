@@ -19,6 +19,7 @@ import (
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/member"
 	"kai/node/internal/ops/admin"
+	"kai/node/internal/ops/web"
 	"kai/node/internal/replication/quorum"
 	"kai/node/internal/replication/replica"
 	"kai/node/internal/storage/changelog"
@@ -104,9 +105,9 @@ func (p *process) run(stop context.Context) error {
 		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, Restorer: p.Restorer(), Registrar: p.Member,
 		Protection: func() (none console.Security) { return none }, MetricsHandler: http.NotFoundHandler(),
 	}
-	adminPort := console.New(console.Options{
+	adminPort := web.New(web.Options{
 		Listener: p.host.Listen(adminPort), Source: source, Logger: parts.Logger,
-		Access: &console.Access{AdminTokens: []string{adminToken}},
+		Access: &web.Access{AdminTokens: []string{adminToken}},
 	})
 	f.mu.Lock()
 	f.processes = append(f.processes, p)

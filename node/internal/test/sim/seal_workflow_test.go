@@ -20,6 +20,7 @@ import (
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/ops/admin"
+	"kai/node/internal/ops/web"
 )
 
 // archivedCluster is a simulated cluster whose nodes run real archivers on a bucket in memory. ctl reaches them
@@ -64,7 +65,7 @@ func (a *archivedCluster) adminClient(addr string) console.Client {
 	return console.Client{Addr: "localhost", HTTP: &http.Client{Transport: port}}
 }
 
-// adminPort is a node's console.Source, and the transport to it.
+// adminPort is a node's web.Source, and the transport to it.
 type adminPort struct {
 	admin.Source
 	c *Cluster
@@ -74,7 +75,7 @@ func (p adminPort) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	r = r.Clone(r.Context())
 	r.RemoteAddr = "127.0.0.1:1" // without a token, a node serves only its own machine
-	console.Handler(p).ServeHTTP(w, r)
+	web.Handler(p).ServeHTTP(w, r)
 	return w.Result(), nil
 }
 

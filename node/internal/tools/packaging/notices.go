@@ -43,7 +43,7 @@ func notices(binary string) ([]byte, error) {
 	}
 	sections := []section{
 		{"The Go runtime and standard library, " + info.GoVersion, goLicense},
-		{"The console's page", "node/console/page/licenses.txt"},
+		{"The console's page", "node/internal/ops/web/page/licenses.txt"},
 	}
 	for _, module := range info.Deps {
 		own, used := files[module.Path], cmp.Or(module.Replace, module)

@@ -59,7 +59,7 @@ func (r release) sbom(binaryPath string) ([]byte, error) {
 
 // consolePackages returns the console's npm packages, except the tools that build and test it.
 func consolePackages() (components []component, err error) {
-	const lockFile = "node/console/ui/package-lock.json"
+	const lockFile = "node/internal/ops/web/ui/package-lock.json"
 	text, err := os.ReadFile(lockFile)
 	if err != nil {
 		return nil, err
