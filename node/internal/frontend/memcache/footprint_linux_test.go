@@ -195,7 +195,9 @@ func TestConnectionsAreChargedBeforeTheyAllocate(t *testing.T) {
 	for range clients {
 		sendText(t, s.connect(), "get k\r\n")
 	}
-	testwait.Until(t, "all allocate or wait", func() bool { return allocating.Load()+s.memory.waiting.Load() == clients })
+	testwait.Until(t, "all allocate or wait", func() bool {
+		return allocating.Load()+s.memory.waiting.Load() == clients
+	})
 	if n := allocating.Load(); n*(baseBuffer+firstBatchBytes) > budget {
 		t.Errorf("%d connections were admitted", n)
 	}

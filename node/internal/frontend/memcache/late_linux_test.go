@@ -241,7 +241,7 @@ func TestAWaitForMemoryBoundsTheAgeOfInput(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nc.Close()
+	defer func() { _ = nc.Close() }()
 	sendText(t, nc, olderSet+"quit\r\n")
 	testwait.Until(t, "the connection waits", func() bool { return s.memory.waiting.Load() == 1 })
 	waiting := clock.Now()
