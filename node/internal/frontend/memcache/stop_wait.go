@@ -55,8 +55,8 @@ func (s *Server) MarkInput() (pending func() bool) {
 // OnlyNoreply refuses all further writes that ask for a reply, so that a stop can finish noreply loads without
 // acknowledging writes that it may have no time to save. The input of other connections is then no longer pending.
 //
-// If any client has used noreply, it also closes the listeners. A client that was cut off would otherwise connect again,
-// and fill new buffers with writes for which no time is left.
+// If any client has used noreply, it also closes the listeners. A client that was cut off would otherwise connect
+// again, and fill new buffers with writes for which no time is left.
 func (s *Server) OnlyNoreply() {
 	s.onlyNoreply.Store(true)
 	select {

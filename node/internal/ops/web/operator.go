@@ -30,7 +30,7 @@ func serveDrain(op Source, r *http.Request) (console.Drain, error) {
 }
 
 func refuse(w http.ResponseWriter, code int, err error) {
-	answer(w, code, console.Refusal{err.Error()})
+	answer(w, code, console.Refusal{Error: err.Error()})
 }
 
 func planQuery(r *http.Request) (q console.PlanQuery, err error) {
