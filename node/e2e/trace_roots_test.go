@@ -58,7 +58,10 @@ func (c *cluster) pipelines(long time.Duration, nodes ...int) {
 					commands = append(commands, rig.Command{Verb: "set", Key: key, Value: "v"},
 						rig.Command{Verb: "get", Key: key + "-absent"})
 				}
-				client.Pipeline(commands)
+				client.Pipeline(commands) // its sets are one ordered batch, which is not forwarded
+				for pair := range slices.Chunk(commands, 2) {
+					client.Pipeline(pair)
+				}
 			}
 		})
 	}
