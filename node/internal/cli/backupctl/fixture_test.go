@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +17,9 @@ import (
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
 
@@ -97,18 +100,31 @@ func (f *fixture) observed() (state console.SealState, restores int) {
 	return f.sealing.State, f.restores
 }
 
-func (*fixture) Sums(context.Context, int) ([]uint64, error) {
-	sums := make([]uint64, archive.Leaves)
-	sums[0] = 4
-	return sums, nil
-}
-
-func (*fixture) Records(_ context.Context, _ int, _ []int, yield func(backup.Record) error, _ func() error) error {
+// fixtureRecords returns the node's records, each in the leaf in which a fold puts it too.
+func fixtureRecords() (all []backup.Record) {
 	for _, it := range []backup.Item{
 		item("user:1", value), item("user:2", value), item("user:3", record.Record{Kind: record.Tombstone}),
 		item(strings.Repeat(".", record.MaxInternalKey), value),
 	} {
-		if err := yield(backup.Record{Key: it.Key, Value: it.Value, Sum: 1}); err != nil {
+		all = append(all, backup.Record{Key: it.Key, Value: it.Value, Leaf: message.Leaf(ring.Hash(it.Key)), Sum: 1})
+	}
+	return all
+}
+
+func (*fixture) Sums(context.Context, int) ([]uint64, error) {
+	sums := make([]uint64, archive.Leaves)
+	for _, r := range fixtureRecords() {
+		sums[r.Leaf] += r.Sum
+	}
+	return sums, nil
+}
+
+func (*fixture) Records(_ context.Context, _ int, leaves []int, yield func(backup.Record) error, _ func() error) error {
+	for _, r := range fixtureRecords() {
+		if !slices.Contains(leaves, r.Leaf) {
+			continue
+		}
+		if err := yield(r); err != nil {
 			return err
 		}
 	}
