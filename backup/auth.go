@@ -14,7 +14,7 @@ var ErrUnauthenticated = errors.New("not authenticated")
 
 const allowHint = "pass --allow-unauthenticated (on nodes, set KAI_BACKUP_ALLOW_UNAUTHENTICATED=true)"
 
-// macField starts the last field of a signed document. Releases that do not sign ignore it.
+// macField starts the last field of a signed document.
 const macField = `,"mac":"`
 
 // signature is what is needed to authenticate a decoded document. It covers the stored bytes, so it also holds

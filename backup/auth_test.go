@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -178,51 +177,8 @@ func TestReplayedPartsKeepTheirCut(t *testing.T) {
 	})
 }
 
-func TestMixedCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, released, h := releasedBucket(t)
-		var upgraded atomic.Bool
-		o := options(b, "new", h)
-		o.Mixed = func() bool { return !upgraded.Load() }
-		oldPart := func(id string, entries []Entry) {
-			announce(t, b, Begin{Snapshot: id})
-			writeUnsigned(t, b, partsDir(id)+"old-1", Part{Format: Format, Snapshot: id, Entries: entries})
-		}
-		// late takes part in a snapshot, but only after event.
-		late := func(id string, event func()) Done {
-			time.AfterFunc(10*time.Second, event)
-			done, err := New(o).Take(t.Context(), id, func(int) time.Duration { return time.Minute })
-			check(t, err)
-			return done
-		}
-
-		oldPart("shared", released.Entries[:8])
-		done := takeWith(t, o, "shared")
-		if done.Partitions != 8 || !b.Signed(done.Manifest) {
-			t.Errorf("uploaded %d partitions; signed: %v", done.Partitions, b.Signed(done.Manifest))
-		}
-		m := *done.Manifest
-		m.Snapshot, m.signature = "completed-by-old", signature{}
-		same(t, restored(t, b, &m), h.clone())
-		late(m.Snapshot, func() { writeUnsigned(t, b, manifestKey(m.Snapshot), m) })
-		if stored, err := Open(t.Context(), b, m.Snapshot); err != nil || !b.Signed(stored) {
-			t.Errorf("the old node's manifest was not countersigned: %v", err)
-		}
-
-		m.Snapshot, m.Cut = "postdated", m.Cut.Add(time.Hour)
-		if b.Signed(late(m.Snapshot, func() { writeUnsigned(t, b, manifestKey(m.Snapshot), m) }).Manifest) {
-			t.Error("a manifest with a later cut than its snapshot was countersigned")
-		}
-
-		oldPart("upgrade", released.Entries[:8])
-		if done := late("upgrade", func() { upgraded.Store(true) }); done.Partitions != testPartitions {
-			t.Errorf("uploaded %d partitions after the last node was upgraded", done.Partitions)
-		}
-	})
-}
-
-// Release 2f1a035 reuses a leaf whose stored sum matches, and a table in which all do. Its manifests are unsigned.
-func TestDowngradedNodeReusesNoRestrictedFrame(t *testing.T) {
+// Release 0.7.0 subtracts header.bias from the sums of a signed snapshot, so it must be in them.
+func TestSignedTablesStoreBiasedSums(t *testing.T) {
 	_, b := newFaultBucket(1)
 	b.Key = testKey(t, 1)
 	h := newHeld(12, 10) // leaves some partitions empty
@@ -237,17 +193,12 @@ func TestDowngradedNodeReusesNoRestrictedFrame(t *testing.T) {
 			check(t, err)
 			sums, _ := h.Sums(t.Context(), p)
 			for i, l := range table.leaves {
-				if l.sum == sums[i] && (l.records > 0 || i == 0) {
-					t.Errorf("leaf %d of partition %d would be reused", i, p)
+				if l.sum != sums[i]+1 && (l.records > 0 || i == 0) {
+					t.Errorf("leaf %d of partition %d has no bias", i, p)
 				}
 			}
 		}
 	}
-	o := options(b, "n1", h)
-	o.Mixed = func() bool { return true }
-	m := takeWith(t, o, "mixed").Manifest
-	m.signature = signature{}
-	same(t, restored(t, b, m), h.clone())
 }
 
 func FuzzHeader(f *testing.F) {

@@ -1078,7 +1078,7 @@ func TestFewFrames(t *testing.T) {
 		}
 		written += int64(last.Leaves - last.Unchanged)
 	}
-	if most > fewFrames+1+2*int(last.Entries[0].Bytes/leafFrameSize) {
+	if most > maxLayers+1+2*int(last.Entries[0].Bytes/leafFrameSize) {
 		t.Errorf("%d frames", most)
 	}
 	if share := float64(tables-whole) / float64(whole*(rounds-1)); share > 0.2 || bases > maxBases || bases == 0 {

@@ -104,7 +104,7 @@ type Begin struct {
 	Expires time.Time `json:"expires"`
 	// ReadBack makes nodes read every pack that they reuse, and upload the records of damaged ones again.
 	ReadBack bool `json:"read_back,omitempty"`
-	// Full makes Announce choose no parent. Unlike ReadBack, it works with nodes of every release.
+	// Full makes Announce choose no parent.
 	Full bool `json:"full,omitempty"`
 	// Urgent asks nodes to take the snapshot at once, alongside any other, without yielding to clients.
 	Urgent bool `json:"urgent,omitempty"`
@@ -151,7 +151,7 @@ type Entry struct {
 	// Era is the value of Options.Era for this partition.
 	Era uint32 `json:"era,omitempty"`
 	// Unavailable names the damaged snapshot from which the cluster could not load the partition. The table is then
-	// empty and Records is 1, so that earlier releases find the partition damaged rather than empty.
+	// empty and Records is 1, so that the partition cannot pass for an empty one.
 	Unavailable string `json:"unavailable,omitempty"`
 }
 

@@ -70,7 +70,7 @@ func (g *storedGeneration) obsolete(
 	if err != nil {
 		return nil, err
 	}
-	// As long as the generation could be loaded again, its registration keeps a delayed node of an earlier release from
+	// As long as the generation could be loaded again, its registration keeps a delayed node from
 	// bootstrapping it a second time.
 	loadable := g.number == 1 || start.Format != 0 && start.Snapshot == "" || snapshots[BaseOf(start.Snapshot)]
 	locked, err := g.endedLocked(ctx, b, end)

@@ -6,7 +6,7 @@ import (
 )
 
 // header holds what was added to frames after format 2 was released. It is stored as a zstd skippable frame in
-// front of the compressed data: earlier releases ignore it, and encryption authenticates it.
+// front of the compressed data: decompression skips it, and encryption authenticates it.
 type header struct {
 	// signedOnly restricts the frame to signed manifests. It exposes a manifest whose signature was stripped.
 	signedOnly bool
@@ -27,8 +27,7 @@ const (
 // maxLeaves bounds what a damaged object can make a reader allocate.
 const maxLeaves = 1 << 24
 
-// bias is what a signedOnly table adds to the sum of leaf i. To a downgraded node every leaf with records, and every
-// table, then looks changed, so it does not carry signedOnly frames into its unsigned manifests.
+// bias is what the format adds to the stored sum of leaf i in a signedOnly table. Readers subtract it.
 func (h header) bias(i int, l leaf) uint64 {
 	if h.signedOnly && (l.records > 0 || i == 0) {
 		return 1

@@ -105,9 +105,8 @@ func TestPruneDeletesInParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, b := newFaultBucket(1)
 		for i := range 40 {
-			o := options(b, "n", newHeld(100, 10))
-			o.Full = true
-			takeWith(t, o, fmt.Sprintf("s%02d", i))
+			announce(t, b, Begin{Snapshot: fmt.Sprintf("s%02d", i), Full: true})
+			take(t, b, fmt.Sprintf("s%02d", i), newHeld(100, 10))
 			time.Sleep(time.Second)
 		}
 		f.delay = 30 * time.Millisecond

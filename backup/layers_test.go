@@ -77,7 +77,7 @@ func notTombstone(_, value []byte) bool { return len(value) > 0 }
 
 func layered(b *Bucket, s Source) Options {
 	o := options(b, "n1", s)
-	o.Layered, o.IsUserRecord = func() bool { return true }, notTombstone
+	o.IsUserRecord = notTombstone
 	return o
 }
 
@@ -181,20 +181,17 @@ func TestRestoreRemembersBoundedKeys(t *testing.T) {
 	}
 }
 
-func TestLayersWaitForTheUpgrade(t *testing.T) {
+func TestOnlyAFullSnapshotScansAndHasNoLayers(t *testing.T) {
 	_, b := newFaultBucket(1)
 	x := newIndexed(newHeld(1000, 30))
 	o := layered(b, x)
 	for i, c := range []struct {
-		upgraded, full bool
-		format         int
-	}{
-		{false, false, Format}, {false, false, Format}, {true, false, FormatLayered},
-		{false, false, FormatLayered}, // a node that has just restarted does not know yet
-		{true, true, Format},
-	} {
+		full   bool
+		format int
+	}{{false, Format}, {false, FormatLayered}, {false, FormatLayered}, {true, Format}} {
 		x.set("key1", fmt.Sprint(i))
-		o.Layered, o.Full, x.scans = func() bool { return c.upgraded }, c.full, 0
+		x.scans = 0
+		announce(t, b, Begin{Snapshot: fmt.Sprint("s", i), Full: c.full})
 		done := takeWith(t, o, fmt.Sprint("s", i))
 		if done.Format != c.format || (x.scans == 0) != (c.format == FormatLayered) {
 			t.Errorf("snapshot %d has format %d after %d scans", i, done.Format, x.scans)

@@ -99,7 +99,7 @@ func (t *snapshotRun) writeLocators(ctx context.Context) error {
 	frames := t.locators.frames
 	t.locators = pendingLocators{}
 	for _, f := range frames {
-		if err := t.pack.add(ctx, header{signedOnly: t.strict}, f.raw, f.ref); err != nil {
+		if err := t.pack.add(ctx, header{signedOnly: t.signed}, f.raw, f.ref); err != nil {
 			return err
 		}
 	}

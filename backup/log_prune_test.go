@@ -185,8 +185,8 @@ func TestSnapshotReplacesATail(t *testing.T) {
 	})
 }
 
-// Release d30f2ac reads documents up to FormatLayered.
-func TestEarlierReleasesRefuseATail(t *testing.T) {
+// The documents that name a tail have its format, and it cannot be opened as a snapshot.
+func TestTailIsNoSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLineage(t)
 		l.hour("base")

@@ -17,10 +17,10 @@ import (
 // name of a tail, and nothing takes it for the snapshot alone.
 const tailsDir = "/tails/"
 
-// formatTail is the version of a tail and of the documents that name one. Earlier releases refuse it.
+// formatTail is the version of a tail and of the documents that name one.
 const formatTail = FormatInherited
 
-// formatCompacted is the version of a tail that has a compacted log. It requires cluster version 4.
+// formatCompacted is the version of a tail that has a compacted log.
 const formatCompacted = formatTail + 1
 
 // Tail lists the objects of the log that bring a snapshot, its base, up to a hibernation or a recovery. Its name

@@ -46,39 +46,22 @@ func (t *snapshotRun) complete(ctx context.Context, covered map[int]Entry) error
 		}
 		return ctx.Err()
 	}
-	if err = t.putManifest(ctx, *m, true); gcerrors.Code(err) == gcerrors.FailedPrecondition {
+	if err = t.putManifest(ctx, *m); gcerrors.Code(err) == gcerrors.FailedPrecondition {
 		t.done.Manifest, err = Open(ctx, t.o.Bucket, m.Snapshot)
 	}
 	return err
 }
 
-func (t *snapshotRun) putManifest(ctx context.Context, m Manifest, fresh bool) (err error) {
+func (t *snapshotRun) putManifest(ctx context.Context, m Manifest) (err error) {
 	var content []byte
 	if content, m.signature, err = t.o.Bucket.Key.sign(manifestKey(m.Snapshot), m); err != nil {
 		return err
 	}
 	t.done.Puts++
-	if err := put(ctx, t.o.Bucket, manifestKey(m.Snapshot), content, fresh); err != nil {
+	if err := put(ctx, t.o.Bucket, manifestKey(m.Snapshot), content, true); err != nil {
 		return err
 	}
 	t.done.Manifest = &m
 	t.done.Bytes += int64(len(content))
 	return nil
-}
-
-// countersign signs a manifest that an older node of a mixed cluster completed. If that node was downgraded
-// during the snapshot, the manifest may refer to frames that readers accept only with a signature.
-func (t *snapshotRun) countersign(ctx context.Context) {
-	b, m := t.o.Bucket, t.done.Manifest
-	if b.Key == nil || t.requiresSignatures() || b.Signed(m) || m.Key != b.Key.ID() || m.Cluster != t.o.Cluster {
-		return
-	}
-	if m.Cut.After(t.begin.Cut) || m.Partitions != t.o.Partitions || m.Leaves != t.o.Leaves {
-		t.o.Logger.Warn("not signing a manifest that differs from its snapshot; check who can write to the bucket",
-			"snapshot", m.Snapshot)
-		return
-	}
-	if err := t.putManifest(ctx, *m, false); err != nil {
-		t.o.Logger.Warn("cannot sign the manifest that an older node wrote", "snapshot", m.Snapshot, "error", err)
-	}
 }

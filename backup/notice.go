@@ -6,7 +6,8 @@ import (
 )
 
 // noticeKey names an object that commands rewrite after a change that the nodes should see soon. Idle nodes read it
-// instead of listing, which costs twelve times as much. It is only a hint, and releases up to 0.3.0 do not write it.
+// instead of listing, which costs twelve times as much. It is only a hint, because a command goes on if it cannot write
+// it.
 const noticeKey = "notice"
 
 // Notify asks the nodes to poll the bucket. A failure only delays that, so it is not reported.

@@ -273,7 +273,7 @@ func (o opened) last() *table { return o[len(o)-1].table }
 func (e Entry) decode(b *Bucket, s stored, leaves int) (o opened, bad PackID, err error) {
 	o = make(opened, len(s))
 	var base *table
-	// A downgraded node may use a signedOnly table as a base, but it overrides all of its leaves.
+	// An unsigned snapshot of release 0.1.0 may have a signedOnly table as a base, all of whose leaves it overrides.
 	ofBases := *b
 	ofBases.unsigned = false
 	for i, ref := range e.refs() {

@@ -12,7 +12,7 @@ import (
 // The load gives each record the first epoch and era 0. Inherited frames are not rewritten for that. Entry.Inherited
 // marks their layers instead, and every reader applies the same change.
 type Origin struct {
-	// Snapshot is empty if there is no origin, or if a node cannot read FormatInherited.
+	// Snapshot is empty if there is no origin.
 	Snapshot string
 	// SumsComparable reports whether a leaf that has the origin's sum also has its records. Sums cover only keys and
 	// ballots, so a flush can make them agree on different records. It is called after Source.Sums.

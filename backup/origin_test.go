@@ -68,7 +68,7 @@ func TestWritesBetweenResumes(t *testing.T) {
 		for i := range 3 {
 			r.write(fmt.Sprint("new", cycle, i), 6, 10, valueAt(uint32(2+i)))
 			if i == 2 {
-				o.Layered, o.Origin = nil, Origin{} // as a command that folds the log
+				o.Origin = Origin{} // as a command that folds the log
 			}
 			last = takeWith(t, o, fmt.Sprintf("s%02d-%d", cycle, i))
 			if r.checkRestore(t, b, last.Manifest); last.Bytes >= recordBytes {
@@ -96,7 +96,10 @@ func TestEqualSumsDoNotCountAfterAFlush(t *testing.T) {
 
 func TestOriginThatCannotBeReused(t *testing.T) {
 	for name, change := range map[string]func(*Options){
-		"full":        func(o *Options) { o.Full = true },
+		"full": func(o *Options) {
+			begin := Begin{Cluster: o.Cluster, Snapshot: "s1", Partitions: o.Partitions, Leaves: o.Leaves, Full: true}
+			check(t, Announce(t.Context(), o.Bucket, &begin, time.Hour))
+		},
 		"removed":     func(o *Options) { o.Origin.Snapshot = "gone" },
 		"another key": func(o *Options) { o.Bucket.Key = ringOf(t, 1) },
 		"other partitions": func(o *Options) {

@@ -36,9 +36,6 @@ func (t *snapshotRun) upload(ctx context.Context, p int) (err error) {
 	if err != nil {
 		return err
 	}
-	if t.strict != t.requiresSignatures() { // a node that has just started learns of its peers late
-		return errModeChanged
-	}
 	if len(sums) != t.o.Leaves {
 		return fmt.Errorf("the source returned %d sums instead of %d", len(sums), t.o.Leaves)
 	}
@@ -54,7 +51,7 @@ func (t *snapshotRun) upload(ctx context.Context, p int) (err error) {
 			b.entry.Sum += sums[i]
 		} else {
 			b.entry.Sum += l.sum
-			b.table.leaves[i].sum += header{signedOnly: t.strict}.bias(i, l)
+			b.table.leaves[i].sum += header{signedOnly: t.signed}.bias(i, l)
 		}
 		b.entry.Records += l.records
 	}
@@ -246,7 +243,7 @@ func (t *snapshotRun) endFrame(ctx context.Context) error {
 	if t.open.raw, t.open.ref = nil, nil; raw == nil {
 		return nil
 	}
-	return t.pack.addRecords(ctx, header{signedOnly: t.strict}, raw, t.open.division, ref)
+	return t.pack.addRecords(ctx, header{signedOnly: t.signed}, raw, t.open.division, ref)
 }
 
 // resolveFrames copies the Refs of the new frames into the table. Their packs must have IDs by now.

@@ -72,7 +72,7 @@ func (t *snapshotRun) readPart(ctx context.Context, key string) (p Part, err err
 
 // accepts reports whether a part belongs to this snapshot. With a backup key, only its signature can show that.
 func (t *snapshotRun) accepts(key string, p *Part) bool {
-	if t.o.Bucket.Key == nil || !t.strict && p.signature == (signature{}) {
+	if t.o.Bucket.Key == nil {
 		return p.Snapshot == t.begin.Snapshot
 	}
 	return t.o.Bucket.Key.verifies(key, p.signature) && p.Cluster == t.o.Cluster

@@ -151,7 +151,7 @@ func (t *snapshotRun) publish(ctx context.Context, x *exchange, ready []*built, 
 			continue
 		}
 		raw, locators := b.encode()
-		if err := t.tables.add(ctx, header{t.strict, b.others, locators}, raw, &b.ref); err != nil {
+		if err := t.tables.add(ctx, header{t.signed, b.others, locators}, raw, &b.ref); err != nil {
 			return err
 		}
 	}

@@ -90,8 +90,8 @@ func (r *replica) options(b *Bucket, cluster, origin string) Options {
 	return Options{
 		Bucket: b, Cluster: cluster, Node: "n1", Partitions: len(r.partitions), Leaves: testLeaves, Source: r,
 		Patience: time.Hour, Look: time.Second, Logger: slog.New(slog.DiscardHandler), Urgent: true,
-		Layered: func() bool { return true }, IsUserRecord: func(k, v []byte) bool { return record.Holds(k, v) > 0 },
-		Origin: Origin{Snapshot: origin, SumsComparable: func(int) bool { return true }},
+		IsUserRecord: func(k, v []byte) bool { return record.Holds(k, v) > 0 },
+		Origin:       Origin{Snapshot: origin, SumsComparable: func(int) bool { return true }},
 	}
 }
 

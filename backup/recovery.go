@@ -16,7 +16,7 @@ import (
 // The objects of an unattended recovery are below recoveries/<name>/<generation>-<cluster>/:
 //
 //	calls/<node>            rewritten by a node that considers the generation lost, or is recovering it
-//	CALLED                  exists while calls do, so that idle nodes need not list; releases up to 0.3.0 omit it
+//	CALLED                  exists while calls do, so that idle nodes need not list
 //	answers/<node>          rewritten by every node of the generation that sees a new call
 //	DECIDED                 written conditionally: the generation must never serve again
 //	uploaded/<node>-<era>   the node has stopped serving, and the log has what it held

@@ -192,8 +192,8 @@ func TestUserRecordCounts(t *testing.T) {
 		if n, exact := done.UserRecords(); n != int64(499-i) || !exact || done.Records != n {
 			t.Errorf("after %d deletions: %d, exact: %v, reported: %d", i, n, exact, done.Records)
 		}
-		if i == 0 && done.Unchanged != done.Leaves {
-			t.Errorf("counting uploaded %d leaves", done.Leaves-done.Unchanged)
+		if i > 0 && done.Unchanged != done.Leaves-1 { // a parent without counts is replaced whole
+			t.Errorf("one deletion uploaded %d leaves", done.Leaves-done.Unchanged)
 		}
 		same(t, restored(t, b, done.Manifest), h.clone())
 		h.set(fmt.Sprint("key", i), "tombstone")

@@ -17,8 +17,9 @@ type Source interface {
 	// Sums returns the sum of each leaf of a partition: 0 if it is empty, and another one once any record of it changes. They stand
 	// for what a read quorum holds, not only this node.
 	Sums(ctx context.Context, partition int) ([]uint64, error)
-	// Records calls yield with all records of some leaves, tombstones included, in any order; yield keeps no slices, and blocks no longer than
-	// Options.GiveWay. Every MiB or so it calls pause, which may: it is to hold nothing then that others need. It stops at the first error of either, and returns it.
+	// Records calls yield with all records of some leaves, tombstones included, in any order. No key may be empty.
+	// yield keeps no slices, and blocks no longer than Options.GiveWay. After about every MiB, Records calls pause,
+	// which may block for long, so it must hold no lock then. It returns the first error of either.
 	Records(ctx context.Context, partition int, leaves []int, yield func(Record) error, pause func() error) error
 }
 
@@ -47,22 +48,14 @@ type Options struct {
 	Logger *slog.Logger
 	// IsUserRecord selects the records that Entry.UserRecords counts. If it is nil, they are not counted.
 	IsUserRecord func(key, value []byte) bool
-	// Mixed reports whether the cluster has nodes that cannot sign. Their parts are accepted while it does.
-	// The answer must not come from the bucket. Nil means false.
-	Mixed func() bool
 	// ScrubPeriod is the time within which successive snapshots read back every pack that they reuse; 0 for never.
 	ScrubPeriod time.Duration
 	// ReadBack and Urgent have the effect of those in Begin, and are stored there if Take begins the snapshot.
 	ReadBack, Urgent bool
-	// Full sets Begin.Full if Take begins the snapshot.
-	Full bool
 	// ReadBackUntil, unless zero, is the time after which packs are reused unread.
 	ReadBackUntil time.Time
 	// JoinOnly makes Take return ErrRemoved instead of beginning the snapshot.
 	JoinOnly bool
-	// Layered reports whether all nodes can read FormatLayered. Until then a changed leaf is written whole. Nil means
-	// false. In that format, keys must not be empty.
-	Layered func() bool
 	// Origin lets the first snapshot of a generation reuse the packs that it started from.
 	Origin Origin
 	// Era, if not nil, identifies the source's rules for records and sums, which a rebuild must repeat.
@@ -78,9 +71,6 @@ var ErrLeft = errors.New("backup: this node stopped taking part in the snapshot"
 
 // ErrRemoved means that a snapshot in progress was abandoned or deleted from the bucket.
 var ErrRemoved = errors.New("backup: the snapshot was removed from the bucket before it was complete")
-
-// errModeChanged restarts Take when the answer of Options.Mixed changes.
-var errModeChanged = errors.New("backup: the cluster's signing mode changed")
 
 // Snapshotter is one node's part in the snapshots of its cluster.
 type Snapshotter struct{ o Options }
@@ -106,7 +96,7 @@ type snapshotRun struct {
 	*Snapshotter // a copy, whose bucket encrypts with the snapshot's key
 
 	begin        Begin
-	strict       bool      // unsigned parts and parents are ignored, and frames are restricted to signed manifests
+	signed       bool      // there is a key, so unsigned parts and parents are ignored; see header.signedOnly
 	cut          time.Time // the earliest cut that any accepted part was written for
 	fromOrigin   bool      // the parent is Options.Origin
 	scrubber     scrubber
@@ -165,19 +155,11 @@ type built struct {
 // when the snapshot is complete, by whoever, or with the error that kept this node from its part, or ErrLeft; called again, perhaps
 // after a restart, it goes on where it was.
 func (s *Snapshotter) Take(ctx context.Context, id string, turn func(partition int) time.Duration) (Done, error) {
-	var done Done
-	for {
-		t := &snapshotRun{Snapshotter: New(s.o), done: done, strict: s.requiresSignatures(),
-			lost: map[PackID]bool{}, checked: map[PackID]bool{}, intact: map[PackID]bool{}}
-		var err error
-		if done, err = t.take(ctx, id, turn); !errors.Is(err, errModeChanged) {
-			return done, err
-		}
+	t := &snapshotRun{
+		Snapshotter: New(s.o), signed: s.o.Bucket.Key != nil,
+		lost: map[PackID]bool{}, checked: map[PackID]bool{}, intact: map[PackID]bool{},
 	}
-}
-
-func (s *Snapshotter) requiresSignatures() bool {
-	return s.o.Bucket.Key != nil && (s.o.Mixed == nil || !s.o.Mixed())
+	return t.take(ctx, id, turn)
 }
 
 func (t *snapshotRun) take(ctx context.Context, id string, turn func(int) time.Duration) (Done, error) {
@@ -196,9 +178,7 @@ func (t *snapshotRun) take(ctx context.Context, id string, turn func(int) time.D
 	if t.tables, err = newPacker(s.o.Bucket, nil, id+" "+s.o.Node+" "+strconv.FormatInt(time.Now().UnixNano(), 36)+" tables"); err != nil {
 		return t.done, err
 	}
-	if err = t.work(ctx, turn); err == nil {
-		t.countersign(ctx)
-	}
+	err = t.work(ctx, turn)
 	_ = t.awaitExchange() // only left running after an error
 	for _, w := range []*packer{t.pack, t.tables} {
 		w.close()
@@ -224,7 +204,7 @@ func (t *snapshotRun) enter(ctx context.Context, id string) error {
 			return ErrRemoved
 		}
 		t.begin = Begin{Cluster: o.Cluster, Snapshot: id, Partitions: o.Partitions, Leaves: o.Leaves,
-			Cut: t.clusterTime(), ReadBack: o.ReadBack, Urgent: o.Urgent, Full: o.Full}
+			Cut: t.clusterTime(), ReadBack: o.ReadBack, Urgent: o.Urgent}
 		patience := o.Patience + max(0, o.Bucket.Now().Sub(t.begin.Cut))
 		t.done.Puts++
 		if err = Announce(ctx, o.Bucket, &t.begin, patience); gcerrors.Code(err) == gcerrors.FailedPrecondition {
@@ -298,7 +278,7 @@ func (t *snapshotRun) openParent(ctx context.Context) (*Manifest, error) {
 }
 
 func (t *snapshotRun) canInherit(m *Manifest) bool {
-	return m.Partitions == t.o.Partitions && m.Key == t.begin.Key && (!t.strict || t.o.Bucket.Signed(m))
+	return m.Partitions == t.o.Partitions && m.Key == t.begin.Key && (!t.signed || t.o.Bucket.Signed(m))
 }
 
 func (t *snapshotRun) work(ctx context.Context, turn func(int) time.Duration) error {
@@ -314,9 +294,6 @@ func (t *snapshotRun) work(ctx context.Context, turn func(int) time.Duration) er
 			if _, err := t.readProgress(ctx); err != nil {
 				return err
 			}
-		}
-		if t.strict != t.requiresSignatures() {
-			return errModeChanged
 		}
 		now, covered := time.Now(), t.uploaded
 		if surveyed = false; len(covered) != most {
@@ -349,7 +326,7 @@ func (t *snapshotRun) work(ctx context.Context, turn func(int) time.Duration) er
 			}
 			if err := t.upload(ctx, p); err != nil {
 				// A packer that has failed takes no more frames; the next Take has a new one.
-				if ctx.Err() != nil || t.pack.failed != nil || errors.Is(err, errModeChanged) {
+				if ctx.Err() != nil || t.pack.failed != nil {
 					return errors.Join(err, failed)
 				}
 				failed = fmt.Errorf("backup: partition %d: %w", p, err)

@@ -135,7 +135,7 @@ func TestFormat1(t *testing.T) {
 	same(t, restored(t, b, m), h.clone())
 	h.set("key2", "changed")
 	done := take(t, b, "three", h)
-	if done.Unchanged < done.Leaves-1 || done.Format != Format {
+	if done.Unchanged < done.Leaves-1 || done.Format != FormatLayered {
 		t.Errorf("%d of %d leaves taken over", done.Unchanged, done.Leaves)
 	}
 	verify(t, b, done.Manifest)

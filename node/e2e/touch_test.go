@@ -13,8 +13,6 @@ import (
 	"kai/node/internal/test/rig"
 )
 
-const touchesEnabled = "store_touches_enabled"
-
 // sessions are large values whose expiry is changed by touches.
 type sessions struct {
 	values map[string]string
@@ -66,6 +64,31 @@ func (s *sessions) touch(c *cluster) {
 	}
 }
 
+// touchWithoutValues is touch, and fails unless a quorum of the nodes logs less than the largest value.
+func (s *sessions) touchWithoutValues(c *cluster) {
+	c.T.Helper()
+	logged := func() (bytes []int64) {
+		for _, n := range c.Nodes {
+			b, err := n.Metric("kai_store_log_bytes_total")
+			if err != nil {
+				c.T.Fatal(err)
+			}
+			bytes = append(bytes, b)
+		}
+		return bytes
+	}
+	before, spared := logged(), 0
+	s.touch(c)
+	for i, after := range logged() {
+		if after-before[i] < 1_000_000 {
+			spared++
+		}
+	}
+	if spared < 2 {
+		c.T.Fatal("the touches have rewritten their values")
+	}
+}
+
 // check expects the values, and the expiry of the last touch.
 func (s *sessions) check(c *cluster) {
 	c.T.Helper()
@@ -94,14 +117,11 @@ func TestBackupOfTouchedValues(t *testing.T) {
 	s := c.storeSessions()
 	c.killAndStart()
 	for range 2 {
-		s.touch(c)
+		s.touchWithoutValues(c)
 		c.killAndStart()
 		s.check(c)
 		c.MustKai("backup", "create", "--admin", c.Nodes[0].Admin())
 		restores(s, "latest")
-	}
-	if c.countLogged(touchesEnabled) < 2 {
-		t.Fatal("the touches have rewritten their values")
 	}
 
 	s.touch(c)

@@ -7,7 +7,6 @@ import (
 	"kai/backup"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/config"
 )
 
@@ -39,8 +38,7 @@ func (m *Member) wireArchiver(d *DataPath) {
 			_, bytes := d.Replica.Born()
 			return bytes
 		},
-		Quiet: m.Lifecycle.Closed, Ended: m.Seal.Ended, End: m.Seal.End, Upgraded: m.upgrade.Reached(upgrade.V2),
-		Inherits: m.upgrade.Reached(upgrade.V3), NeverFlushed: m.Keys.NeverFlushed,
+		Quiet: m.Lifecycle.Closed, Ended: m.Seal.Ended, End: m.Seal.End, NeverFlushed: m.Keys.NeverFlushed,
 		Source: archive.Source{Replica: d.Repairer, Quorum: d.Founding.Quorum},
 		Merger: func() archive.Merger { return d.Repairer.Merger(d.Founding.Quorum) },
 		Eras:   m.Keys, Quarantine: d.Quarantine, GatherBytes: int(m.o.Budget.Buffer(16 << 20)),

@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"kai/node/console"
@@ -10,7 +9,6 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/replication/replica"
 )
@@ -37,7 +35,6 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 		return err
 	}
 	f, objectBytes := d.Founding, min(continuous.ObjectBytes, m.background().LogObject)
-	upgraded := m.upgrade.Reached(upgrade.V2)
 	pacer := continuous.NewPacer(m.cfg.LatencyBudget, d.Coordinator.Tail())
 	giveWay := func(ctx context.Context, bytes int) {
 		if d.Archiver.Yields() {
@@ -54,7 +51,7 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 		Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		URL: m.cfg.PublicBackupURL(), RequireSnapshot: d.Archiver.RequireSnapshot, RememberedCut: d.newestCut.cut,
 		FlushDue: m.Keys.FlushDue, GiveWay: giveWay,
-		Enabled: func() bool { return upgraded() && !m.Seal.Ended() },
+		Enabled: func() bool { return !m.Seal.Ended() },
 		Get: func(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, bool, error) {
 			if err := d.refuseLost(p); err != nil {
 				return dst, false, err
@@ -85,16 +82,13 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 func (m *Member) closeLog(
 	ctx context.Context, d *DataPath, h generation.Own, t drain.Tail,
 ) (base string, err error) {
-	if !m.upgrade.Reached(upgrade.V3)() {
-		return "", errors.ErrUnsupported
-	}
 	loading := false
 	for p := range ring.Partition(d.Founding.Partitions) {
 		loading = loading || d.Replica.Unloaded(p)
 	}
 	return d.Continuous.Close(ctx, continuous.Closing{
 		Number: t.Number, Suspended: t.Suspended, Own: t.Own, StepIn: t.StepIn, Base: d.Archiver.NewestName(),
-		Loading: loading, Compacted: m.upgrade.Reached(upgrade.V4)(),
+		Loading: loading,
 		Era: func(p ring.Partition) (uint32, error) {
 			err := m.Keys.LearnEra(p)
 			return m.Keys.Era(), err

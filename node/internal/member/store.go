@@ -8,11 +8,9 @@ import (
 	"kai/node/internal/base/limits"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cluster/topology"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/config"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/replication/replica"
-	"kai/node/internal/storage/basefile"
 	"kai/node/internal/storage/store"
 	"kai/node/record"
 )
@@ -44,8 +42,6 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 		MarkAfter:      100 * time.Millisecond,
 		BatchBegin:     func() { m.Peers.Hold() },
 		BatchEnd:       m.endBatch,
-		Blobs:          m.upgrade.Reached(upgrade.V2),
-		Bases:          basefile.Policy{Allowed: m.upgrade.Reached(upgrade.V3)},
 		Alone:          func() bool { return m.Mesh.Len() == 0 },
 		Salvage:        true,
 		Pace:           m.paceStore,

@@ -57,7 +57,7 @@ type Options struct {
 
 	Source        backup.Source
 	Eras          Eras                      // may be nil
-	NeverFlushed  func(ring.Partition) bool // see keyspace.Keyspace; Inherits requires it
+	NeverFlushed  func(ring.Partition) bool // see keyspace.Keyspace
 	Quarantine    Quarantine                // may be nil
 	Configuration func(ring.Partition) ring.Configuration
 	Merger        func() Merger          // returns a new one
@@ -68,11 +68,9 @@ type Options struct {
 	ExpiringBytes func() int64 // of all new records with an expiry that it has stored; may be nil
 	GatherBytes   int          // see backup.Options
 
-	Upgraded func() bool                 // all nodes can read backup.FormatLayered; nil for never
-	Inherits func() bool                 // all nodes can read backup.FormatInherited; nil for never
-	Quiet    func() bool                 // the node refuses writes, so snapshots need not yield to clients
-	Ended    func() bool                 // the node knows that the cluster has ended
-	End      func(context.Context) error // called when the bucket holds the cluster's seal
+	Quiet func() bool                 // the node refuses writes, so snapshots need not yield to clients
+	Ended func() bool                 // the node knows that the cluster has ended
+	End   func(context.Context) error // called when the bucket holds the cluster's seal
 
 	ClusterTime func() time.Time // see backup.Options
 

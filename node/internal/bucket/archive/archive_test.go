@@ -173,19 +173,6 @@ func TestLostSnapshotIsReportedAndReplaced(t *testing.T) {
 	}
 }
 
-func TestRepairInAMixedClusterHasNoParent(t *testing.T) {
-	simulate(t, 2, func(r *rig) {
-		r.interval = time.Hour
-		r.gossip(1, false, "")
-		r.start(0)
-		r.delete("packs/")
-		r.polls(auditPolls + 2)
-		if m := r.restorable(); m.Parent != "" {
-			r.Errorf("snapshot %s inherits from %s", m.Snapshot, m.Parent)
-		}
-	})
-}
-
 func TestDeadMemberHasNoTurn(t *testing.T) {
 	simulate(t, 3, func(r *rig) {
 		r.gossip(2, false, r.bucket.Key.ID())
@@ -241,24 +228,6 @@ func TestHorizonFollowsAuthenticSnapshotsAndPins(t *testing.T) {
 		expect(first.Cut)
 		release()
 		expect(r.restorable().Cut)
-	})
-}
-
-func TestOnlyAnOlderMemberMakesTheClusterMixed(t *testing.T) {
-	simulate(t, 2, func(r *rig) {
-		a := r.node(0, r.bucket)
-		if r.gossip(1, true, tagNoBucket); a.mixed() {
-			r.Error("mixed without an older node")
-		}
-		if r.gossip(1, false, ""); !a.mixed() {
-			r.Error("not mixed while an older member restarts")
-		}
-		if r.members[1].PeerAddr = ""; a.mixed() {
-			r.Error("mixed because of a member of unknown version")
-		}
-		if r.members[1].ID, r.members[1].PeerAddr = "replaced", "peer"; a.mixed() {
-			r.Error("mixed after the older member was replaced")
-		}
 	})
 }
 

@@ -107,7 +107,7 @@ func (a *Archiver) selectNewest(b *backup.Bucket) (newest backup.Listed, trusted
 
 // trusts reports whether the node may act on a manifest.
 func (a *Archiver) trusts(b *backup.Bucket, key string, signed bool) bool {
-	return b.Key.Writes(key) && (b.Key == nil || signed || a.mixed())
+	return b.Key.Writes(key) && (b.Key == nil || signed)
 }
 
 // audit checks, when it is due, that the newest snapshot has a readable manifest and all of its packs.

@@ -20,7 +20,7 @@ const (
 )
 
 // Tag summarizes a node's backup settings for gossip: the IDs of its first keys, separated by commas. It is never
-// empty, so an empty tag identifies a release that cannot sign snapshots.
+// empty.
 func Tag(o BucketOptions) string {
 	if o.URL == "" {
 		return tagNoBucket
@@ -36,7 +36,7 @@ func tagHas(tag, key string) bool { return slices.Contains(strings.Split(tag, ",
 // encrypt with keys that it lacks. It is empty otherwise, and so while encryption is being turned on.
 func KeyConflict(self ring.NodeID, tag string, nodes []ring.NodeInfo) (conflict string) {
 	allKeys := func(tag string) bool {
-		return tag != "" && tag != tagNoBucket && tag != tagNoKey && strings.Count(tag, ",")+1 < maxTagKeys
+		return tag != tagNoBucket && tag != tagNoKey && strings.Count(tag, ",")+1 < maxTagKeys
 	}
 	shared := func(n ring.NodeInfo) bool {
 		return slices.ContainsFunc(strings.Split(tag, ","), func(key string) bool { return tagHas(n.Backup, key) })
@@ -85,28 +85,11 @@ func (a *Archiver) writeTag() (best string) {
 	return best
 }
 
-// mixed reports whether a node that cannot sign may take part in snapshots, now or after a restart.
-func (a *Archiver) mixed() bool {
-	return slices.ContainsFunc(a.o.Members(), func(m ring.NodeInfo) bool {
-		heard := m.PeerAddr != "" // the view also lists founders that this process has never heard from
-		return heard && m.Backup == "" && (m.Alive || a.holds(m.ID))
-	})
-}
-
-func (a *Archiver) holds(id ring.NodeID) bool {
-	for p := range a.o.Founding.Partitions {
-		if a.o.Configuration(ring.Partition(p)).Has(id) {
-			return true
-		}
-	}
-	return false
-}
-
 // participants returns the nodes that can be expected to upload their share of this node's snapshots.
 func (a *Archiver) participants() map[ring.NodeID]bool {
 	all, key := map[ring.NodeID]bool{a.o.Self: true}, a.writeTag()
 	for _, m := range a.o.Members() {
-		if m.Alive && (m.Backup == "" || tagHas(m.Backup, key)) {
+		if m.Alive && tagHas(m.Backup, key) {
 			all[m.ID] = true
 		}
 	}
@@ -135,7 +118,7 @@ func (a *Archiver) mismatch() string {
 	key := a.writeTag()
 	for _, m := range a.o.Members() {
 		switch {
-		case !m.Alive || m.Backup == "" || tagHas(m.Backup, key):
+		case !m.Alive || tagHas(m.Backup, key):
 		case m.Backup == tagNoBucket:
 			return fmt.Sprintf("node %s has no bucket: set the same KAI_BACKUP_URL on all nodes", m.ID)
 		default:

@@ -19,7 +19,6 @@ func TestKeyConflict(t *testing.T) {
 		{"new", []string{tagNoKey, tagNoKey}, false},
 		{tagNoKey, []string{"old", "old"}, true},
 		{tagNoKey, []string{tagNoKey, "new"}, false},
-		{"new", []string{"", "old"}, false}, // a release that does not say
 		{"new", []string{"a,b,c,d"}, false}, // it may have more
 		{"new", nil, false},
 	} {

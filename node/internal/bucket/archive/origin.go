@@ -9,14 +9,11 @@ import (
 	"kai/node/internal/base/ring"
 )
 
-// origin describes the initial snapshot, if the cluster's snapshots may reuse its packs.
+// origin describes the initial snapshot, whose packs the cluster's snapshots may reuse.
 //
 // After a flush, equal sums prove nothing. Two generations may count the same era. And the load rewrites the register
 // of a pending flush, and keeps that flush's era, without changing a ballot.
 func (a *Archiver) origin() backup.Origin {
-	if a.o.Inherits == nil || !a.o.Inherits() {
-		return backup.Origin{}
-	}
 	return backup.Origin{
 		Snapshot:       backup.BaseOf(a.o.Founding.Snapshot),
 		SumsComparable: func(p int) bool { return a.o.NeverFlushed(ring.Partition(p)) },

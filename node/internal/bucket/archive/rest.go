@@ -11,8 +11,8 @@ import (
 // seal and the notice, and polls only if they have changed. All decisions are still made by polls.
 const (
 	restStep = cloudPoll / 2
-	// listWithin bounds the time between two listings of the snapshots, which find the requests of commands that write
-	// no notice. The probe of "kai backup seal --lost" takes a node for lost if it is silent for 90 seconds.
+	// listWithin bounds the time between two listings of the snapshots, which find a request whose notice could not
+	// be written. The probe of "kai backup seal --lost" takes a node for lost if it is silent for 90 seconds.
 	listWithin = 80 * time.Second
 	// longestRest bounds the time in which a lost pack, manifest or registration goes unnoticed.
 	longestRest = 20 * time.Minute

@@ -158,6 +158,7 @@ func (r *rig) node(i int, b *backup.Bucket) *Archiver {
 		Merger:        func() Merger { return &r.replica },
 		Configuration: func(ring.Partition) ring.Configuration { return c },
 		Horizon:       NewHorizon(HorizonOptions{PurgeAfter: time.Second}),
+		NeverFlushed:  func(ring.Partition) bool { return true },
 		DataBytes:     func() int64 { return 0 },
 		End:           func(context.Context) error { r.ended.Store(true); return nil },
 		Quiet:         r.ended.Load, Ended: r.ended.Load, Logger: slog.New(slog.NewTextHandler(r, nil)),

@@ -107,8 +107,7 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 		a.start(ctx, oldestJob, func(ctx context.Context) bool { return a.takeAll(ctx, oldest) })
 	}
 	if name := a.due(len(queue)+urgent == 0); name != "" {
-		// Older nodes ignore damage markers and would inherit the damage into one repair after another.
-		queue = append(queue, request{name: name, full: !a.health.lost.IsZero() && a.mixed()})
+		queue = append(queue, request{name: name})
 	}
 	if running[queueJob] == nil && !a.left() {
 		if len(queue) > 0 {

@@ -28,7 +28,6 @@ type request struct {
 	name          string
 	joinOnly      bool
 	urgent        bool
-	full          bool
 	final         bool // from Final or FinalIncrement
 	readBack      bool
 	readBackUntil time.Time
@@ -141,9 +140,9 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 	o := backup.Options{
 		Bucket: b, Cluster: f.ClusterID, Node: string(a.o.Self), Partitions: f.Partitions, Leaves: Leaves,
 		Source: WithoutFlushed(a.o.Source, a.o.Eras), IsUserRecord: IsUserRecord,
-		Mixed: a.mixed, Patience: Patience, Look: urgentLook, ClusterTime: a.o.ClusterTime,
-		ScrubPeriod: a.o.ScrubPeriod, Urgent: r.urgent, Full: r.full, JoinOnly: r.joinOnly, Logger: a.o.Logger,
-		Layered: a.o.Upgraded, Unavailable: a.unavailable(), Origin: a.origin(), GatherBytes: a.o.GatherBytes,
+		Patience: Patience, Look: urgentLook, ClusterTime: a.o.ClusterTime,
+		ScrubPeriod: a.o.ScrubPeriod, Urgent: r.urgent, JoinOnly: r.joinOnly, Logger: a.o.Logger,
+		Unavailable: a.unavailable(), Origin: a.origin(), GatherBytes: a.o.GatherBytes,
 	}
 	if a.o.Eras != nil {
 		o.Era = a.o.Eras.Era

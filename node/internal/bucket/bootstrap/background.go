@@ -18,7 +18,6 @@ const throttleFor = time.Second
 
 // Deferrer is the local replica, which can serve a partition before it is loaded. *replica.Replica implements it.
 type Deferrer interface {
-	CanDefer(context.Context) bool
 	Defer(replica.Origin, []ring.Partition) error
 	Unloaded(ring.Partition) bool
 	Fill(ctx context.Context, p ring.Partition, bytes int) basefile.Sink

@@ -49,9 +49,22 @@ type testNode struct {
 	replica *replica.Replica
 	bucket  *backup.Bucket
 	stop    func()
-	noFiles *atomic.Bool // as below cluster version 3
+	noFiles *atomic.Bool // the store takes no base files, as for a small partition
 
 	replicaOptions replica.Options
+}
+
+// fileless is a store that receives no base files while on is set.
+type fileless struct {
+	*store.Store
+	on *atomic.Bool
+}
+
+func (s fileless) Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer {
+	if s.on.Load() {
+		return nil
+	}
+	return s.Store.Receive(ctx, p, bytes)
 }
 
 func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node) *testNode {
@@ -63,7 +76,7 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 	noFiles := new(atomic.Bool)
 	s, err := store.Open(store.Options{
 		Dir: t.TempDir(), Logger: discard, MaxRecordBytes: 2 * maxInFlightBytes, SegmentBytes: 16 << 20,
-		Bases: basefile.Policy{Allowed: func() bool { return !noFiles.Load() }, MinBytes: 1},
+		Bases: basefile.Policy{MinBytes: 1},
 	})
 	check(t, err)
 	fence, err := replica.OpenFence(s, time.Now)
@@ -80,8 +93,8 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 	table, err := placement.New(f, placement.Configurations(f), nil)
 	check(t, err)
 	options := replica.Options{
-		Self: "a", Storage: s, Journal: s, Fence: fence, Configurations: table, Partitions: partitions,
-		PromiseSlots: 1024, Wall: time.Now, Logger: discard,
+		Self: "a", Storage: fileless{s, noFiles}, Journal: s, Fence: fence, Configurations: table,
+		Partitions: partitions, PromiseSlots: 1024, Wall: time.Now, Logger: discard,
 		Clock: time.Now, Reaches: storagetest.Reaches,
 		Refused: func(err error) bool { return errors.Is(err, store.ErrBusy) },
 		NoRoom:  func(err error) bool { return errors.Is(err, store.ErrFull) },
@@ -135,7 +148,7 @@ func (n *testNode) snapshot(t testing.TB, clusterID, name string) int64 {
 	done, err := backup.New(backup.Options{
 		Bucket: n.bucket, Cluster: clusterID, Node: "a", Partitions: n.Founding.Partitions, Leaves: archive.Leaves,
 		Source:   archive.Source{Replica: repairer, Quorum: n.Founding.Quorum},
-		Patience: time.Hour, Look: 10 * time.Millisecond, Logger: discard, Layered: func() bool { return true },
+		Patience: time.Hour, Look: 10 * time.Millisecond, Logger: discard,
 	}).Take(t.Context(), name, func(int) time.Duration { return 0 })
 	check(t, err)
 	return done.Bytes

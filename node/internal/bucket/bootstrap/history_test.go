@@ -75,7 +75,7 @@ func (g *generation) snapshot(t *testing.T, b *backup.Bucket, name, origin strin
 	_, err := backup.New(backup.Options{
 		Bucket: b, Cluster: g.id, Node: "a", Partitions: g.partitions, Leaves: message.Leaves,
 		Source: archive.WithoutFlushed(g, g), Era: g.Era, IsUserRecord: archive.IsUserRecord,
-		Patience: time.Hour, Look: time.Millisecond, Logger: discard, Layered: func() bool { return true },
+		Patience: time.Hour, Look: time.Millisecond, Logger: discard,
 		Unavailable: func(context.Context, int) (string, bool, error) { return origin, origin != "", nil },
 	}).Take(t.Context(), name, func(int) time.Duration { return 0 })
 	check(t, err)

@@ -49,7 +49,7 @@ func (a *attempt) deferrable(ctx context.Context, m *backup.Manifest) bool {
 		a.Logger.Warn("loading the whole snapshot before serving", "snapshot", m.Snapshot, "reason", err)
 		return false
 	}
-	return a.Background.replica.CanDefer(ctx)
+	return true
 }
 
 // checkPacks returns nil if all packs of m exist and none is marked as damaged. It takes a request per thousand packs.

@@ -124,11 +124,6 @@ func TestHalfLoadedNodeNeedsItsBucket(t *testing.T) {
 	}
 }
 
-// willing is a Deferrer without a store, which could not be used in virtual time.
-type willing struct{ Deferrer }
-
-func (willing) CanDefer(context.Context) bool { return true }
-
 func TestLoadBlocksUnlessAllPacksAreKnownToExist(t *testing.T) {
 	for name, listing := range map[string]func(context.Context) error{
 		"slow listing": func(ctx context.Context) error {
@@ -139,7 +134,7 @@ func TestLoadBlocksUnlessAllPacksAreKnownToExist(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, now := newLazyNode(t, 10), time.Now()
-			n.Wall, n.Background = func() time.Time { return now }, NewBackground(willing{})
+			n.Wall = func() time.Time { return now }
 			synctest.Test(t, func(t *testing.T) {
 				m, err := backup.Open(t.Context(), n.bucket, "s")
 				check(t, err)

@@ -26,8 +26,7 @@ import (
 )
 
 const (
-	// withheldMeta holds the partitions that are not loaded yet. It stands in for loadedMeta until there are none, so a
-	// release that cannot withhold a partition does not vote at all.
+	// withheldMeta holds the partitions that are not loaded yet. It stands in for loadedMeta until there are none.
 	withheldMeta = "withheld"
 	// reminderInterval is how often the log repeats that partitions are unavailable.
 	reminderInterval = time.Minute

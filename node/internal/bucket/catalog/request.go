@@ -38,8 +38,7 @@ func CheckTakesSnapshots(ctx context.Context, b *backup.Bucket, st console.Statu
 	return err
 }
 
-// NewBegin describes a snapshot with the nodes' clock and key, which may differ from this machine's. For old nodes
-// that report neither, it falls back to this machine's.
+// NewBegin describes a snapshot with the nodes' clock and key, which may differ from this machine's.
 func NewBegin(b *backup.Bucket, st console.Status, name string) backup.Begin {
 	return backup.Begin{
 		Cluster: st.Cluster.ID, Snapshot: name, Partitions: st.Cluster.Partitions, Leaves: archive.Leaves,
@@ -49,7 +48,7 @@ func NewBegin(b *backup.Bucket, st console.Status, name string) backup.Begin {
 
 // NodesKey returns the ID of the key that the nodes encrypt with.
 func NodesKey(b *backup.Bucket, st console.Status) string {
-	if st.Now.IsZero() || st.Backup == nil {
+	if st.Backup == nil {
 		return b.Key.ID()
 	}
 	return st.Backup.Key

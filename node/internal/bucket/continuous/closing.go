@@ -32,8 +32,6 @@ type Closing struct {
 	// snapshot can then replace a missing pack, so the tail is recorded despite one. Otherwise it is not, because empty
 	// nodes might take it over before the snapshot is complete.
 	Loading bool
-	// Compacted is true if all nodes can read a tail with a compacted log.
-	Compacted bool
 	// Era returns an era that reflects every acknowledged flush_all, asking the members of p.
 	Era func(p ring.Partition) (uint32, error)
 	// Record enters the tail in the bucket's record of the hibernation.
@@ -125,11 +123,7 @@ func (k *closer) openBase(ctx context.Context) (err error) {
 	if slices.ContainsFunc(k.base.Entries, func(e backup.Entry) bool { return e.Unavailable != "" }) {
 		return fmt.Errorf("snapshot %s lacks partitions", k.base.Snapshot)
 	}
-	open := source.OpenTail
-	if k.Compacted {
-		open = source.OpenCompacted
-	}
-	k.earlier, err = open(ctx, k.bucket, start)
+	k.earlier, err = source.OpenCompacted(ctx, k.bucket, start)
 	return err
 }
 

@@ -71,7 +71,7 @@ type Options struct {
 	RequireSnapshot func(gapEnd time.Time)
 	// Newest returns the cut of the cluster's newest usable snapshot, or the zero time.
 	Newest func() time.Time
-	// Enabled reports whether the cluster is upgraded and has not ended.
+	// Enabled reports whether the cluster has not ended.
 	Enabled func() bool
 	Logger  *slog.Logger
 

@@ -22,7 +22,7 @@ const finishFlush = time.Second
 // take the highest ballot of each key, so the uploads of N-W+1 members hold every acknowledged write.
 func (l *Log) Finish(ctx context.Context) (records int, err error) {
 	if !l.o.Enabled() {
-		return 0, errors.New("continuous backup is not active, because the cluster has ended or is not yet upgraded")
+		return 0, errors.New("continuous backup is not active, because the cluster has ended")
 	}
 	base, err := l.baseFromBucket(ctx)
 	if err != nil {

@@ -43,10 +43,9 @@ func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*back
 	return done.Manifest, err
 }
 
-// reusableOrigin returns the base if it is an earlier generation's, and the nodes can read a snapshot that reuses its
-// packs. They can if the origin has that format already, as every tail does.
+// reusableOrigin returns the base if it is an earlier generation's, so that the fold reuses its packs.
 func (p *Point) reusableOrigin() backup.Origin {
-	if p.Base.Cluster == p.Cluster || !backup.IsTail(p.origin) && p.Base.Format < backup.FormatInherited {
+	if p.Base.Cluster == p.Cluster {
 		return backup.Origin{}
 	}
 	return backup.Origin{Snapshot: p.Base.Snapshot} // records are compared, because the log may hold a flush

@@ -10,7 +10,6 @@ import (
 )
 
 // The first byte of a message.Changes request is one of these. Fixed-size little-endian structs follow.
-// Package upgrade declares the cluster version of each.
 const (
 	// opPoll carries queries. The reply has a pageHead and its entries for each of the first few.
 	opPoll = 1 + iota
@@ -19,12 +18,12 @@ const (
 	opScan
 	// opConfirm carries receipts. It has a field.VerifiedBucket if the sender has verified their marks.
 	opConfirm
-	// opDiscard carries recordings to stop. Older builds refuse it, and keep them until they overflow.
+	// opDiscard carries recordings to stop.
 	opDiscard
 	// opRead carries entries of Request.Partition. The reply has a record without a key for each of the first few:
 	// the member's state if its ballot is above the entry's, and otherwise nothing.
 	opRead
-	// opProof carries one proofNews, and its field.Sender. Older builds refuse it, and all prove the log.
+	// opProof carries one proofNews, and its field.Sender.
 	opProof
 )
 

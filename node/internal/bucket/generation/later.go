@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// laterMeta is where a disk stores the Sighting of a later generation, as JSON. Releases up to 0.5.0 ignore it.
+	// laterMeta is where a disk stores the Sighting of a later generation, as JSON.
 	laterMeta = "later generation"
 	// overruledMeta is where it stores Later.overruled.
 	overruledMeta = "overruled generation"

@@ -14,7 +14,7 @@ import (
 	"kai/node/internal/cluster"
 )
 
-// metaName is where a disk stores its progress, in decimal. Releases up to 0.4.0 ignore it.
+// metaName is where a disk stores its progress, in decimal.
 const metaName = "generation"
 
 // owedMeta is where a disk stores the argument of OweClaim, in decimal. Releases up to 0.7.0 ignore it, and suspend for

@@ -78,7 +78,7 @@ func (w Workflow) StartAfter(ctx context.Context, final *backup.Manifest) (strin
 }
 
 // passOn stores the tail of m, which may be nil, with the pending flush. The next generation inherits that as from a
-// hibernation. Below cluster version 3, a flush has no era of its own, and nodes may not know tails.
+// hibernation. A flush that was stored below cluster version 3 has no era of its own, and cannot be passed on.
 func (w Workflow) passOn(
 	ctx context.Context, m *backup.Manifest, logs *backup.Tail, flush record.Cutoff, safe bool,
 ) (string, error) {

@@ -121,7 +121,7 @@ func (p *Plan) readBase(ctx context.Context, named bool) error {
 func (w Workflow) resumable(ctx context.Context, m *backup.Manifest) bool {
 	var bytes int64
 	for _, e := range m.Entries {
-		if e.Unavailable != "" || e.Records > 0 && e.Sum == 0 { // releases that omit the sum cannot read a tail
+		if e.Unavailable != "" || e.Records > 0 && e.Sum == 0 { // without a sum, a load cannot rebuild a table
 			return false
 		}
 		bytes += e.Bytes

@@ -51,7 +51,7 @@ func (d disk) create(t *testing.T) string {
 	s, err := store.Open(store.Options{
 		Dir: dir, Logger: slog.New(slog.DiscardHandler), ReserveBytes: -1, MaxRecordBytes: 4 << 10,
 		SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, OverlayBytes: 1 << 20,
-		Blobs: func() bool { return true }, BlobBytes: 1,
+		BlobBytes: 1,
 	})
 	if err != nil {
 		t.Fatal(err)

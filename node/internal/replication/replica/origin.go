@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,15 +54,6 @@ type deferredLoad struct {
 
 // loadedName is the Journal name of the mark that a partition no longer depends on the origin.
 func loadedName(p ring.Partition) string { return fmt.Sprintf("loaded/%d", p) }
-
-// CanDefer reports whether Defer may be used. If so, releases that would overlook it now refuse the data directory.
-func (r *Replica) CanDefer(ctx context.Context) bool {
-	w := r.storage.Receive(ctx, 0, math.MaxInt)
-	if w != nil {
-		w.Close()
-	}
-	return w != nil
-}
 
 // Defer makes the replica read partitions from origin until Fill has loaded them, in this run or an earlier one. It
 // must precede all messages, in every run.

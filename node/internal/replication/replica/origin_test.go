@@ -55,7 +55,7 @@ func withDeferring(check func(deferring) error) error {
 	s, err := store.Open(store.Options{
 		Disk: memstore.NewDisk(memstore.DiskOptions{}), Table: memstore.NewTable(), CacheBytes: 256 << 10,
 		OverlayBytes: 64 << 10, SegmentBytes: 256 << 10, ReserveBytes: -1,
-		Bases: basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1},
+		Bases: basefile.Policy{MinBytes: 1},
 	})
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ func (db *database) level0MustWait(o *Options) bool {
 }
 
 // postdate gives a level 0 table a modification time in the future, from which Badger takes its age at the next start.
-// A release with a smaller level 0, or a process with a smaller budget, would otherwise merge them all in memory.
+// A process with a smaller budget would otherwise merge them all in memory.
 func postdate(name string) error {
 	modified := time.Now().AddDate(10, 0, 0)
 	return os.Chtimes(name, modified.Add(time.Hour), modified) // with an earlier access time, each read would update it

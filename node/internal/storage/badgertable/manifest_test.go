@@ -15,7 +15,7 @@ import (
 	"kai/node/internal/test/testwait"
 )
 
-// Earlier releases, and Badger at each start, read the manifest that this package writes.
+// At each start, Badger reads the manifest that this package writes.
 func TestBadgerReadsTheManifest(t *testing.T) {
 	table, db, want := dueTable(t)
 	if err := errors.Join(db.Flatten(1), table.Close()); err != nil {

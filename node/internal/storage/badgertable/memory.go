@@ -10,7 +10,7 @@ const (
 	// MinTableMemoryBytes is the least Options.TableMemoryBytes that has an effect.
 	MinTableMemoryBytes = 64 << 20
 
-	// Memtables are never larger than in earlier releases, which must be able to replay their logs after a rollback.
+	// A start replays memtable logs into memtables of at most this size, also after a rollback to the previous release.
 	minMemTable, maxMemTable = 4 << 20, 16 << 20
 	// Each table file takes a descriptor and a memory map, so files grow with the budget.
 	minTableFile, maxTableFile = 1 << 20, 32 << 20

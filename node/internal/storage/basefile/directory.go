@@ -22,9 +22,6 @@ import (
 
 // Policy says when a store uses base files.
 type Policy struct {
-	// Allowed reports whether base files may be written; nil: no. The first one makes the directory unreadable for
-	// release d30f2ac, and Allowed is not asked again. It must not block.
-	Allowed func() bool
 	// MinBytes is the smallest partition that is worth a file; default 32 KiB.
 	MinBytes int
 	// FileBytes bounds the keys and records of one file; default 1 to 32 MiB, by the table's memory.

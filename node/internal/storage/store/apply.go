@@ -95,10 +95,8 @@ func (s *Store) applySome(least int64) bool {
 	s.counts.applyNanos.Add(int64(time.Since(started)))
 	s.bases.noteRows(rows)
 	s.drop(chunks, bytes, written)
-	if s.blobs.on.Load() {
-		s.nextBatch = s.batchAfter(bytes)
-		signal(s.collectWake)
-	}
+	s.nextBatch = s.batchAfter(bytes)
+	signal(s.collectWake)
 	return true
 }
 

@@ -21,8 +21,6 @@ import (
 // bases is the store's state of the base files, which lie below the table (../basefile/DESIGN.md).
 type bases struct {
 	*basefile.Directory
-	// on is set once the table's state bars older builds from the directory.
-	on atomic.Bool
 	// shrinking is held while files leave a partition, so that no record is dissolved into a detached one.
 	shrinking slowLock
 	wake      chan struct{} // of the dissolver
@@ -94,16 +92,11 @@ func (s *Store) openBases() error {
 // Receive returns a writer of base files for at least so many bytes of p, or nil if its records must be put one by one.
 // The caller purges nothing of p from now on, until it has called Attach or given up. It may wait for the disk.
 func (s *Store) Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer {
-	policy := &s.opts.Bases
-	if !s.bases.on.Load() && (policy.Allowed == nil || !policy.Allowed()) || bytes < policy.MinBytes ||
-		!s.bases.IsCurrent(p, nil) || len(s.bases.Files()) >= maxBaseFiles {
+	if bytes < s.opts.Bases.MinBytes || !s.bases.IsCurrent(p, nil) || len(s.bases.Files()) >= maxBaseFiles {
 		return nil
 	}
 	for pause := time.Millisecond; s.admitBase(0) == nil && !s.aborted(); pause = min(2*pause, time.Second) {
 		if !s.hidesBase(p) {
-			if s.enableBases() != nil {
-				return nil
-			}
 			return s.bases.NewWriter(p)
 		}
 		s.flush()
@@ -124,25 +117,6 @@ func (s *Store) hidesBase(p ring.Partition) bool {
 	rows, release := s.overlayOf(p, nil)
 	defer release()
 	return slices.ContainsFunc(rows, func(r Row) bool { return r.Delete })
-}
-
-// enableBases bars older builds from the directory. It must precede the first list and the first marker.
-func (s *Store) enableBases() error {
-	if s.bases.on.Load() {
-		return nil
-	}
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
-	if s.bases.on.Load() {
-		return nil
-	}
-	if err := s.amendLocked(func(st *state) { st.bases = true }); err != nil {
-		return s.fail("write to the table", err)
-	}
-	s.bases.on.Store(true)
-	s.log.Info("store_bases_enabled: incoming partitions now go to base files; " +
-		"earlier releases cannot open this directory")
-	return nil
 }
 
 // attachPatience is how long Attach waits for room in the log. After a failure, a load fetches the records again.
@@ -218,11 +192,6 @@ func (c outcome) Committed(err error) { c <- err }
 func (s *Store) getBelow(
 	dst []byte, p ring.Partition, tableKey []byte, how reading,
 ) (enc []byte, found bool, err error) {
-	if !s.bases.on.Load() {
-		if enc, found, err = s.blobs.get(dst, tableKey, how); !s.bases.on.Load() {
-			return enc, found, err
-		}
-	}
 	for {
 		files, err := s.bases.Acquire(p)
 		if err != nil {
@@ -264,9 +233,6 @@ func parseMarker(tableKey, value []byte) (file uint64, ok bool) {
 
 // markerFor returns the marker that a purge of key may need, if any. It rarely reads the disk.
 func (s *Store) markerFor(p ring.Partition, key []byte) ([]byte, error) {
-	if !s.bases.on.Load() {
-		return nil, nil
-	}
 	files, err := s.bases.Acquire(p)
 	if err != nil {
 		return nil, err

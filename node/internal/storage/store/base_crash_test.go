@@ -22,7 +22,7 @@ const basePartition = ring.Partition(3)
 func withBases(o Options) Options {
 	o = small(o)
 	o.CacheBytes = 256 << 10
-	o.Bases = basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1, FileBytes: 1 << 10}
+	o.Bases = basefile.Policy{MinBytes: 1, FileBytes: 1 << 10}
 	return o
 }
 

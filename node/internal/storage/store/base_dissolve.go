@@ -35,9 +35,6 @@ func (b *bases) scanned(p ring.Partition, records int64) {
 
 // noteRows counts the rows that the table has taken.
 func (b *bases) noteRows(rows []Row) {
-	if !b.on.Load() {
-		return
-	}
 	b.mu.Lock()
 	for _, r := range rows {
 		if r.Key[0] != spaceRecord {

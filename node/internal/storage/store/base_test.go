@@ -34,13 +34,9 @@ func TestBaseFilesOnDisk(t *testing.T) {
 	want[numberedKey(1)] = 2
 	stop()
 
-	opts.Bases.Allowed = nil // the directory has the format now
 	s, _ = running(t, opts)
 	if err := holds(s, want); err != nil {
 		t.Fatal(err)
-	}
-	if text, _ := readRow(s.table, stateKey); !strings.Contains(string(text), `"known":3`) || s.blobs.on.Load() {
-		t.Errorf("the state is %s; want format 3 without blob files", text)
 	}
 	before := s.Stats().Purges
 	if err := errors.Join(drop(s), holds(s, map[string]uint64{})); err != nil {
@@ -51,19 +47,15 @@ func TestBaseFilesOnDisk(t *testing.T) {
 	}
 }
 
-func TestBaseFilesNeedPermission(t *testing.T) {
+func TestSmallPartitionGetsNoBaseFile(t *testing.T) {
 	opts := withBases(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
-	allowed := false
-	opts.Bases.Allowed, opts.Bases.MinBytes = func() bool { return allowed }, 100
+	opts.Bases.MinBytes = 100
 	s, _ := running(t, opts)
-	if s.Receive(t.Context(), basePartition, 100) != nil {
-		t.Error("files are received before they are allowed")
-	}
-	if allowed = true; s.Receive(t.Context(), basePartition, 99) != nil {
+	if s.Receive(t.Context(), basePartition, 99) != nil {
 		t.Error("files are received for a small partition")
 	}
-	if st, err := readState(s.table); err != nil || st.bases {
-		t.Errorf("the format has changed without a file: %v", err)
+	if s.Receive(t.Context(), basePartition, 100) == nil {
+		t.Error("no files are received for a partition of the least size")
 	}
 }
 

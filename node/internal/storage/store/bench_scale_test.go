@@ -27,7 +27,7 @@ func BenchmarkGrowth(b *testing.B) {
 		b.Run(fmt.Sprint(c.size, "B"), func(b *testing.B) {
 			s, _ := running(b, Options{
 				Dir: b.TempDir(), CacheBytes: 32 << 20, OverlayBytes: 32 << 20, TableMemoryBytes: 64 << 20,
-				SegmentBytes: 4 << 20, Blobs: func() bool { return true },
+				SegmentBytes: 4 << 20,
 			})
 			step := c.records / 10
 			for from := 0; from < c.records; from += step {

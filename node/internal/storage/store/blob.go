@@ -32,9 +32,6 @@ type blobs struct {
 	salvage   bool                             // see Options.Salvage
 	report    func(key []byte, err error) bool // see Store.reportCorrupt
 
-	// on is set once the table's state bars older builds from the directory.
-	on      atomic.Bool
-	sharing atomic.Bool // likewise, for touches
 	lastID  atomic.Uint64
 	writer  blobWriter // guarded by Store.applyMu
 	lastRun int64      // the mean run of the last batch; likewise
@@ -264,9 +261,6 @@ func (b *blobs) apply(rows []Row) (err error) {
 		return b.failure
 	}
 	defer func() { b.failure = err }()
-	if !b.on.Load() {
-		return b.table.Apply(rows)
-	}
 	freed := map[uint64]entries{}
 	var buf, enc []byte
 	var placed []*Row
@@ -378,33 +372,8 @@ func (b *blobs) grow(g growth) (without, with Row) {
 	return without, f.usageRow()
 }
 
-// blobsAllowed reports whether large records may go to blob files.
-func (s *Store) blobsAllowed() bool {
-	return s.blobs.on.Load() || s.opts.Blobs != nil && s.opts.Blobs()
-}
-
-// enableBlobs bars older builds from the directory. It must precede the first pointer.
-func (s *Store) enableBlobs() error {
-	if s.blobs.on.Load() {
-		return nil
-	}
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
-	if err := s.amendLocked(func(st *state) { st.blobs = true }); err != nil {
-		return err
-	}
-	s.blobs.on.Store(true)
-	s.log.Info("store_blobs_enabled: large values may now go to blob files; earlier releases cannot open this directory")
-	return nil
-}
-
 // applyRows writes a batch of the log to the table.
 func (s *Store) applyRows(rows []Row) error {
-	if s.blobsAllowed() && slices.ContainsFunc(rows, s.blobs.takes) {
-		if err := s.enableBlobs(); err != nil {
-			return err
-		}
-	}
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	return s.blobs.apply(rows)

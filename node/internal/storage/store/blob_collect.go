@@ -97,7 +97,7 @@ func (c *collector) stopped() bool {
 
 // noteFreed counts what a write will free once it is applied. A writer that cannot tell may free anything.
 func (s *Store) noteFreed(e *entry, done Completion) {
-	if !s.blobs.on.Load() || !e.kind.ofRecord() || e.omitted > 0 {
+	if !e.kind.ofRecord() || e.omitted > 0 {
 		return
 	}
 	if bytes, known := freedBy(done); !known {
@@ -112,7 +112,7 @@ func (s *Store) noteFreed(e *entry, done Completion) {
 func (c *collector) flushOverlay() {
 	s := c.s
 	bytes, _ := s.blobs.usage()
-	if s.noSpace.Load() && s.bases.on.Load() {
+	if s.noSpace.Load() {
 		signal(s.bases.wake) // less garbage is worth reclaiming now
 	} else if bytes == 0 {
 		return

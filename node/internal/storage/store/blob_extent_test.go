@@ -33,7 +33,7 @@ func extentBytes(t *testing.T, s *Store, p ring.Partition) (requests int, read, 
 func TestScanReadsTheRunsOfItsPartition(t *testing.T) {
 	const partitions, batches, perRun = 4, 3, 40
 	synctest.Test(t, func(t *testing.T) {
-		opts := Options{Disk: emptyDisk(), Table: memstore.NewTable(), Blobs: func() bool { return true }}
+		opts := Options{Disk: emptyDisk(), Table: memstore.NewTable()}
 		s, stop := running(t, opts)
 		for batch := range batches {
 			for i := range partitions * perRun {

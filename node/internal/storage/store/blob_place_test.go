@@ -23,7 +23,7 @@ type spreadStore struct {
 func withSpreadStore(t *testing.T, overlay int64, partitions int, test func(s spreadStore)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, stop := running(t, Options{
-			Disk: emptyDisk(), Table: memstore.NewTable(), Blobs: func() bool { return true },
+			Disk: emptyDisk(), Table: memstore.NewTable(),
 			OverlayBytes: overlay,
 		})
 		defer stop()

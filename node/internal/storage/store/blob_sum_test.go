@@ -178,7 +178,7 @@ func TestOverlayIsAppliedEarlyOnlyToFreeSpace(t *testing.T) {
 func touchAboveABaseFile(t *testing.T) error {
 	table := memstore.NewTable()
 	opts := touchOptions(table)
-	opts.Bases.Allowed, opts.Bases.MinBytes = func() bool { return true }, 1
+	opts.Bases.MinBytes = 1
 	s, stop := running(t, opts)
 	defer stop()
 	key := []byte("key")

@@ -2,14 +2,12 @@ package store
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,7 +21,7 @@ import (
 const large = 900 // padding that makes a record large withBlobs
 
 // withBlobs sends records of 200 bytes and more to blob files, and turns the cache off.
-func withBlobs(o *Options) { o.Blobs, o.BlobBytes, o.CacheBytes = func() bool { return true }, 200, 0 }
+func withBlobs(o *Options) { o.BlobBytes, o.CacheBytes = 200, 0 }
 
 func blobOptions(dir string) Options {
 	o := small(Options{Dir: dir})
@@ -54,47 +52,6 @@ func blobNames(t *testing.T, dir string) []string {
 		t.Fatal(err)
 	}
 	return names
-}
-
-// Records from before the upgrade, whole or in pieces, stay readable and can be replaced.
-func TestBlobsWaitForTheGate(t *testing.T) {
-	dir := t.TempDir()
-	var open atomic.Bool
-	opts := blobOptions(dir)
-	opts.Blobs, opts.MaxRecordBytes = open.Load, 1<<20
-	// Release 2f1a035 decodes the state like this, before it replays anything.
-	releasedOpens := func(s *Store) bool {
-		text, err := readRow(s.table, stateKey)
-		return err == nil && json.Unmarshal(text, &struct{ Known bool }{}) == nil
-	}
-	s, stop := running(t, opts)
-	put(t, s, "whole", 1, large)
-	put(t, s, "pieces", 1, 200_000)
-	put(t, s, "replaced", 1, 200_000)
-	flushed(t, s)
-	open.Store(true)
-	put(t, s, "small", 1, 0)
-	flushed(t, s)
-	if len(blobNames(t, dir)) > 0 || !releasedOpens(s) {
-		t.Fatal("the format changed before the first blob")
-	}
-	put(t, s, "replaced", 2, 300_000)
-	flushed(t, s)
-	if len(blobNames(t, dir)) != 1 || releasedOpens(s) {
-		t.Fatalf("files %v; the released build opens: %v", blobNames(t, dir), releasedOpens(s))
-	}
-	stop()
-
-	open.Store(false)
-	s, _ = running(t, opts)
-	for key, n := range map[string]uint64{"whole": 1, "pieces": 1, "small": 1, "replaced": 2} {
-		if have := got(t, s, key); have != n {
-			t.Errorf("%s is %d, want %d", key, have, n)
-		}
-	}
-	if releasedOpens(s) {
-		t.Error("a restart removed the format")
-	}
 }
 
 func TestLaterTableFormatIsRefused(t *testing.T) {

@@ -46,7 +46,7 @@ func newChecked(t *testing.T, tune func(*Options)) *checked {
 }
 
 func (c *checked) open() (err error) {
-	o := small(Options{Disk: c.disk, Table: c.table, CacheBytes: 1 << 20, Blobs: func() bool { return true }})
+	o := small(Options{Disk: c.disk, Table: c.table, CacheBytes: 1 << 20})
 	if o.BlobBytes = 256; c.tune != nil {
 		c.tune(&o)
 	}

@@ -119,9 +119,6 @@ func (s *Store) write(b *batch) {
 	if invariant.Enabled {
 		checkBatch(b)
 	}
-	if b.kept > 0 && s.enableTouches() != nil {
-		return
-	}
 	b.fillMark(s.durable)
 	started := time.Now()
 	for i := range b.runs {

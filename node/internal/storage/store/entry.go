@@ -33,7 +33,7 @@ func (k kind) ofRecord() bool { return k == kindRecord || k == kindPurge }
 //	0 crc32c (4)  4 length of value (4)  8 own offset in the segment (4)  12 partition (4)
 //	16 hash or sum (8)   24 kind (1)  25 length of key (1)  26 flags (1)  27 zero (1)  28 key, value, zeros up to 8
 //
-// No replay needs the hash, and releases up to 0.4.0 ignore the flags, so those read an entry with a tally too.
+// No replay needs the hash.
 //
 // The checksum starts from the segment's seed, so that no entry of a former life of the file can
 // pass for one of this segment, and the offset keeps an entry from passing for one elsewhere in it.

@@ -70,6 +70,5 @@ func (b *blobs) checkPointers(rows []Row) {
 		inFile := err == nil && f != nil && !f.retired && int64(p.offset)+p.entrySize(r.Key) <= f.size
 		invariant.Check(inFile, "store: a pointer leads outside the synced blob files")
 		invariant.Check(!rowDeleted, "store: a blob file's row is deleted before the new pointers are written")
-		invariant.Check(b.on.Load(), "store: a pointer precedes table format 2")
 	}
 }

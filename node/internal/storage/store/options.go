@@ -84,9 +84,6 @@ type Options struct {
 	// BlockCacheBytes is for Badger's blocks; default 0: the page cache and the record cache do it.
 	BlockCacheBytes int64
 
-	// Blobs reports whether large records may go to blob files; nil: no. The first such record makes the directory
-	// unreadable for release 2f1a035, and Blobs is not asked again. It must not block.
-	Blobs func() bool
 	// BlobBytes is the length from which an encoded record is large. By default that is 4 KiB, or 512 bytes if the
 	// record is written together with enough others of its partition.
 	BlobBytes int

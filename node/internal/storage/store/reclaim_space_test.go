@@ -30,8 +30,8 @@ func newSpaceTest(t *testing.T, keys, pad int) *spaceTest {
 	c.opts = Options{
 		Dir: t.TempDir(), Disk: c.disk, ReserveBytes: -1, VerifyEvery: -1, TableMemoryBytes: MinTableMemoryBytes,
 		MemTableBytes: 256 << 10, OverlayBytes: 1 << 20, SegmentBytes: 128 << 10, MaxRecordBytes: 32 << 10,
-		Blobs: func() bool { return true }, BlobBytes: 4 << 10, // so that few records fill the table
-		Bases: basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1},
+		BlobBytes: 4 << 10, // so that few records fill the table
+		Bases:     basefile.Policy{MinBytes: 1},
 	}
 	if err := c.opts.fill(); err != nil {
 		t.Fatal(err)

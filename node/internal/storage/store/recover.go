@@ -26,9 +26,6 @@ func (s *Store) recover() error {
 	if err != nil {
 		return err
 	}
-	s.blobs.on.Store(st.blobs)
-	s.bases.on.Store(st.bases)
-	s.blobs.sharing.Store(st.touches)
 	if err := s.blobs.open(); err != nil {
 		return fmt.Errorf("store: open blob files: %w", err)
 	}
@@ -51,6 +48,9 @@ func (s *Store) recover() error {
 		return fmt.Errorf("store: list the log: %w", err)
 	}
 	if s.applied, err = readTallies(s.table, st); err != nil {
+		return err
+	}
+	if err := s.upgradeFormat(st); err != nil {
 		return err
 	}
 	r := replay{

@@ -51,14 +51,13 @@ var forking sync.RWMutex
 
 func (v *salvaged) open() (err error) {
 	forking.Lock()
-	yes := func() bool { return true }
-	o := small(Options{Dir: v.dir, Salvage: true, Blobs: yes, BlobBytes: 2000, VerifyEvery: -1})
+	o := small(Options{Dir: v.dir, Salvage: true, BlobBytes: 2000, VerifyEvery: -1})
 	forking.Unlock()
 	o.MemTableBytes, o.OverlayBytes, o.SegmentBytes = 128<<10, 128<<10, 64<<10
 	if v.wide {
 		o.MaxRecordBytes = 16 << 10
 	}
-	o.Bases.Allowed, o.Alone = yes, func() bool { return v.alone }
+	o.Alone = func() bool { return v.alone }
 	if v.Store, err = Open(o); err == nil {
 		v.WatchDamage(func(ring.Partition, damage.Kind) {})
 	}

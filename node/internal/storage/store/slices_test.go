@@ -55,7 +55,7 @@ func TestBlobsAreSyncedInSlices(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			disk := newMeteredDisk()
 			s, stop := running(t, Options{
-				Disk: disk, Table: memstore.NewTable(), Blobs: func() bool { return true }, ReserveBytes: -1,
+				Disk: disk, Table: memstore.NewTable(), ReserveBytes: -1,
 				MaxRecordBytes: 4 * sliced.MaxBytes, SegmentBytes: 4 * sliced.MaxBytes,
 			})
 			for i := range 3 * sliced.MaxBytes / size {

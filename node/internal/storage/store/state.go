@@ -27,46 +27,35 @@ type state struct {
 	Verified int64 `json:"verified,omitempty"`
 	// Dissolves counts the base files whose records this run has written to the table: see countDissolve.
 	Dissolves uint64 `json:"dissolves,omitempty"`
-	// Run is a random number that identifies the run. Releases up to d30f2ac drop it.
+	// Run is a random number that identifies the run.
 	Run uint64 `json:"run,omitempty"`
-	// Tallied: the row of the tallies is current. Releases up to 0.4.0 drop it.
+	// Tallied: the row of the tallies is current. It is unset in a directory of a release up to 0.4.0.
 	Tallied bool `json:"tallied,omitempty"`
-	// Summed: the sums of the blob files are current. Releases up to 0.6.0 drop it.
+	// Summed: the sums of the blob files are current. It is unset in a directory of a release up to 0.6.0.
 	Summed bool `json:"summed,omitempty"`
 	// Spent is the last segment of a log that a clean stop has brought into the table whole. The next start does not
-	// read it, nor those before it. Releases up to 0.6.0 drop it.
+	// read it, nor those before it.
 	Spent uint64 `json:"spent,omitempty"`
-	// Garbage is the garbageNote of a clean stop. Releases up to 0.6.0 drop it.
+	// Garbage is the garbageNote of a clean stop.
 	Garbage string `json:"garbage,omitempty"`
 
 	applied position
-	// blobs: the table may point into blob files.
-	blobs bool
-	// bases: the table and the log may hold lists of base files, and markers.
-	bases bool
-	// touches: the log may hold touches, and the table shared pointers.
-	touches bool
+	// oldFormat: the row was read in a format that does not allow all that this build writes.
+	oldFormat bool
 }
 
-// storedState is the encoding of a state. Known is true in format 1, and the number of any later format. Release
-// 2f1a035 cannot decode a number there, so it refuses the directory before it changes anything.
+// storedState is the encoding of a state.
 type storedState struct {
 	state
+	// Known is the number of the table's format. It is true in format 1, and false until a first start has finished.
 	Known any `json:"known"`
-	// Blobs is set from format 3 on, if there may be blob files. Format 2 implies them.
+	// Blobs and Bases say that there may be blob files and base files. Release 0.7.0 needs both to be set.
 	Blobs bool `json:"blobs,omitempty"`
-	// Bases is set from format 4 on, if there may be base files. Format 3 implies them.
 	Bases bool `json:"bases,omitempty"`
 }
 
-const (
-	// blobFormat is the format of a table that may point into blob files.
-	blobFormat = 2
-	// baseFormat is the format of a table that may lie above base files.
-	baseFormat = 3
-	// touchFormat is the format of a table that may have shared pointers, and a log with touches.
-	touchFormat = 4
-)
+// tableFormat is the format that every start writes. It allows blob files, base files and touches.
+const tableFormat = 4
 
 // appliedRow says that the table has the log up to pos. As the last row of what is applied, it
 // cannot be there before the rest.
@@ -75,13 +64,9 @@ func appliedRow(pos position) Row {
 }
 
 func (st state) row() Row {
-	stored := storedState{state: st, Known: st.Known}
-	if st.touches {
-		stored.Known, stored.Blobs, stored.Bases = touchFormat, st.blobs, st.bases
-	} else if st.bases {
-		stored.Known, stored.Blobs = baseFormat, st.blobs
-	} else if st.blobs {
-		stored.Known = blobFormat
+	stored := storedState{state: st, Known: false, Blobs: true, Bases: true}
+	if st.Known {
+		stored.Known = tableFormat
 	}
 	text, err := json.Marshal(stored)
 	if err != nil {
@@ -102,13 +87,12 @@ func readState(t Table) (st state, err error) {
 		}
 		st = stored.state
 		format, numbered := stored.Known.(float64)
-		if numbered && format != blobFormat && format != baseFormat && format != touchFormat {
+		if numbered && (format < 2 || format > tableFormat) {
 			return st, fmt.Errorf("store: the table has format %v, but this build reads 1 to %d; "+
-				"use the build that wrote it", format, touchFormat)
+				"use the build that wrote it", format, tableFormat)
 		}
 		st.Known = numbered || stored.Known == true
-		st.blobs, st.bases = format == blobFormat || stored.Blobs, format == baseFormat || stored.Bases
-		st.touches = format == touchFormat
+		st.oldFormat = st.Known && (format != tableFormat || !stored.Blobs || !stored.Bases)
 	}
 	applied, err := readRow(t, appliedKey)
 	if err == nil && len(applied) == 16 {
@@ -129,6 +113,18 @@ func readRow(t Table, key string) ([]byte, error) {
 		return nil, nil
 	}
 	return b, nil
+}
+
+// upgradeFormat stores the current format in a table that has an older one. It must precede the replay of the log,
+// which may write pointers to blob files.
+func (s *Store) upgradeFormat(st state) error {
+	if !st.oldFormat {
+		return nil
+	}
+	if err := s.table.Apply([]Row{st.row()}); err != nil {
+		return fmt.Errorf("store: write %s: %w", stateKey, err)
+	}
+	return nil
 }
 
 // amend changes what the table tells the next start.
@@ -159,9 +155,10 @@ func (s *Store) writeState(clean bool) error {
 	s.liveMu.Lock()
 	logging := !clean || len(s.live) > 0 // the disk may have been too full to apply all
 	s.liveMu.Unlock()
-	st := state{Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID, Amnesia: s.amnesia.Load(), Verified: s.verified.Load()}
-	st.blobs, st.bases, st.Run = s.blobs.on.Load(), s.bases.on.Load(), s.run
-	st.touches, st.Tallied, st.Summed = s.blobs.sharing.Load(), true, true
+	st := state{
+		Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID,
+		Amnesia: s.amnesia.Load(), Verified: s.verified.Load(), Run: s.run, Tallied: true, Summed: true,
+	}
 	if !logging {
 		st.Spent, st.Garbage = s.segments.newest(), s.bases.garbageNote()
 	}

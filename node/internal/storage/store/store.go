@@ -393,7 +393,7 @@ func signal(c chan struct{}) {
 func (s *Store) CleanStop() bool { return s.cleanStop }
 
 // Runs returns numbers that identify the previous run on this directory and the current one. The first is zero if there
-// was none, or if its release recorded none.
+// was none, or if it is not recorded.
 func (s *Store) Runs() (previous, current uint64) { return s.previousRun, s.run }
 
 // Amnesia reports that acknowledged writes may be missing: the previous run had interval durability,

@@ -101,14 +101,11 @@ func (all *tallies) rows(pos position) []Row {
 	if len(partitions) <= maxRowTallies {
 		return []Row{all.row(talliesKey, pos, all.rest, partitions)}
 	}
-	// Release 0.5.0 reads only the first row. For it, the upper partitions are unknown unless they are damaged.
 	var lower, upper []ring.Partition
 	for _, p := range partitions {
-		isUpper := p >= upperTallies && p != metaPartition
-		if isUpper {
+		if p >= upperTallies && p != metaPartition {
 			upper = append(upper, p)
-		}
-		if !isUpper || all.of[p].is(damaged) && len(lower) < maxRowTallies {
+		} else {
 			lower = append(lower, p)
 		}
 	}

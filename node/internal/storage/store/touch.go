@@ -12,7 +12,7 @@ import (
 )
 
 // Touch is Put of a record that has the same value as the last one that was put for key. A large value is not written
-// again: see "Touches" in DESIGN.md. The first such touch makes the directory unreadable for releases up to 0.3.0.
+// again: see "Touches" in DESIGN.md.
 func (s *Store) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
 	omitted := len(enc) - record.HeadLen(enc)
 	mayBeInBase := omitted < s.opts.baseRecordBytes() && !s.bases.IsCurrent(p, nil) // replay does not read base files
@@ -51,21 +51,6 @@ func (e *entry) findWhole(buf []byte) {
 	e.value = slices.Clip(buf[len(buf)-distance:][:len(head)+omitted])
 }
 
-// enableTouches bars older builds from the directory. They would take a touch for the end of the log.
-func (s *Store) enableTouches() error {
-	if s.blobs.sharing.Load() {
-		return nil
-	}
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
-	if err := s.amendLocked(func(st *state) { st.touches = true }); err != nil {
-		return s.fail("write to the table", err)
-	}
-	s.blobs.sharing.Store(true)
-	s.log.Info("store_touches_enabled: touches now share large values; releases up to 0.3.0 cannot open this directory")
-	return nil
-}
-
 // addTouch joins a logged head to the value of the key's previous record.
 //
 // That value is another one, or is missing, if the log has a later record of the key, which then replaces the result.
@@ -90,7 +75,7 @@ func (r *replay) addTouch(e *entry) error {
 
 // share replaces r's record by a pointer to the value of old, and reports whether that is the same. It uses *buf.
 func (b *blobs) share(buf *[]byte, r *Row, old pointer) bool {
-	if !b.sharing.Load() || !b.takes(*r) {
+	if !b.takes(*r) {
 		return false
 	}
 	var before, after record.Record

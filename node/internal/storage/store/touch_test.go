@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -76,7 +75,7 @@ func afterPowerLoss(opts Options, table *memstore.Table) Options {
 
 func TestTouchWritesNoValue(t *testing.T) {
 	for _, size := range []int{5 << 10, 100_000, 1 << 20} {
-		opts := Options{Dir: t.TempDir(), Blobs: func() bool { return true }, MaxRecordBytes: 2 << 20, ReserveBytes: -1}
+		opts := Options{Dir: t.TempDir(), MaxRecordBytes: 2 << 20, ReserveBytes: -1}
 		s, stop := running(t, opts)
 		put(t, s, "session", 1, size)
 		logged := s.Stats().LogBytes
@@ -102,32 +101,6 @@ func TestTouchWritesNoValue(t *testing.T) {
 		}
 		stop()
 	}
-}
-
-func TestFirstTouchBarsOlderBuilds(t *testing.T) {
-	opts := touchOptions(memstore.NewTable())
-	format := func(s *Store, want string) {
-		t.Helper()
-		if text, err := readRow(s.table, stateKey); err != nil || !strings.Contains(string(text), want) {
-			t.Fatalf("the state is %s, want %s: %v", text, want, err)
-		}
-	}
-	s, stop := running(t, opts)
-	put(t, s, "small", 1, 0)
-	touch(t, s, "small", 2)
-	for range 2 { // nor is an equal value shared
-		put(t, s, "large", 1, large)
-		flushed(t, s)
-	}
-	format(s, `"known":2`)
-	if stored := s.blobs.stored.Load(); stored < 2*large {
-		t.Errorf("format 2 has a shared pointer: %d bytes are stored", stored)
-	}
-	touch(t, s, "large", 2)
-	format(s, `"known":4,"blobs":true}`)
-	stop()
-	s, _ = running(t, opts)
-	format(s, `"known":4,"blobs":true}`)
 }
 
 // A write of the same value must not adopt a damaged copy, and a replayed touch must not pass one off as whole.

@@ -44,7 +44,6 @@ type volume struct {
 	failed  bool
 	forgets bool // the mutant ForgetsExpired
 
-	basesAllowed  func() bool
 	previous, run uint64 // see Runs
 	syncBegan     time.Time
 	failure       chan struct{} // closed when a write has failed

@@ -27,7 +27,7 @@ func (v *volume) Receive(_ context.Context, p ring.Partition, bytes int) *basefi
 		}
 		return v.Failure()
 	}
-	if bytes == 0 || !v.basesAllowed() || admit(0) != nil {
+	if bytes == 0 || admit(0) != nil {
 		return nil
 	}
 	return basefile.New(&scratchFiles{files: map[string][]byte{}}, basefile.Options{

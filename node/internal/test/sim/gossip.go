@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/ring"
+	"kai/node/internal/bucket/archive"
 	"kai/node/internal/cluster/upgrade"
 )
 
@@ -40,6 +41,7 @@ func (w word) info(n *node) ring.NodeInfo {
 	}
 	if w.life > 0 {
 		info.PeerAddr, info.Left, info.Hung = string(n.id), !w.alive && w.left == w.life, w.hung == w.life
+		info.Backup = archive.Tag(archive.BucketOptions{}) // no node has KAI_BACKUP_URL, even if it is given a bucket
 	}
 	return info
 }

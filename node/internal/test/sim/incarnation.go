@@ -176,7 +176,6 @@ func (i *incarnation) openVolume(settings config.Config) medium {
 	return &volume{
 		d: i.disk, mood: mood, ordered: c.LongSyncs, forgets: c.Mutant&ForgetsExpired != 0,
 		previous: uint64(i.life - 1), run: uint64(i.life), failure: make(chan struct{}),
-		basesAllowed: o.Bases.Allowed,
 	}
 }
 

@@ -95,7 +95,7 @@ func (w *increments) snapshot(node int, final bool) (*backup.Manifest, error) {
 	} else {
 		_, err = backup.New(backup.Options{
 			Bucket: w.store, Cluster: w.founding.ClusterID, Node: string(inc.id), Partitions: w.Partitions,
-			Leaves: archive.Leaves, Source: inc.source, Layered: func() bool { return true },
+			Leaves: archive.Leaves, Source: inc.source,
 			IsUserRecord: archive.IsUserRecord, Patience: time.Hour, Look: time.Second, Logger: w.logs,
 		}).Take(ctx, name, atOnce)
 	}
