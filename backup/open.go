@@ -298,17 +298,6 @@ func (e Entry) decode(b *Bucket, s stored, leaves int) (o opened, bad PackID, er
 	return o, PackID{}, nil
 }
 
-// kept drops the locators whose pack the entry does not name. An earlier release has then continued the table, and a
-// prune may have removed that pack.
-func (e Entry) kept(locators []*storedLocator) []*storedLocator {
-	for i, l := range locators {
-		if l != nil && l.in != nil && !slices.ContainsFunc(e.Packs, func(p Pack) bool { return p.ID == l.in.Pack }) {
-			locators[i] = nil
-		}
-	}
-	return locators
-}
-
 // open reads the table.
 func (e Entry) open(ctx context.Context, b *Bucket, leaves int) (*table, error) {
 	o, _, err := e.decode(b, fetchTables(ctx, b, []Entry{e})[0], leaves)

@@ -258,22 +258,6 @@ func decodeTable(b []byte, base *table, leaves int, locators ...*storedLocator) 
 	return t.check(c, leaves)
 }
 
-// decodeTable1 reads a table of format 1.
-func decodeTable1(b []byte, leaves int) (*table, error) {
-	c := &cursor{b: b}
-	t := &table{frames: c.frames(1)}
-	t.leaves = make([]leaf, c.count(10))
-	for i := range t.leaves {
-		l := &t.leaves[i]
-		l.sum, l.records = binary.LittleEndian.Uint64(c.bytes(8)), c.uvarint(maxRecords)
-		l.pieces = make([]piece, c.count(3))
-		for k := range l.pieces {
-			l.pieces[k] = piece{c.index(len(t.frames)), int(c.uvarint(maxRaw)), int(c.uvarint(maxRaw))}
-		}
-	}
-	return t.check(c, leaves)
-}
-
 // check ends decoding. It verifies that the input was consumed exactly and that each piece lies within its frame.
 func (t *table) check(c *cursor, leaves int) (*table, error) {
 	if c.bad || len(c.b) > 0 || len(t.leaves) != leaves {

@@ -32,10 +32,9 @@ const (
 	segmentMagic     = "KAILOG\r\n"
 	// segmentFormat 2 has entries of kindPurge, in which a build that knows only 1 would see the end
 	// of the log. What such a build wrote is read.
-	segmentFormat    = 2
-	oldSegmentFormat = 1
-	segmentSuffix    = ".log"
-	sparePrefix      = "spare."
+	segmentFormat = 2
+	segmentSuffix = ".log"
+	sparePrefix   = "spare."
 )
 
 func segmentName(seq uint64) string { return fmt.Sprintf("%016x%s", seq, segmentSuffix) }

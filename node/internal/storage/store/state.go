@@ -115,18 +115,6 @@ func readRow(t Table, key string) ([]byte, error) {
 	return b, nil
 }
 
-// upgradeFormat stores the current format in a table that has an older one. It must precede the replay of the log,
-// which may write pointers to blob files.
-func (s *Store) upgradeFormat(st state) error {
-	if !st.oldFormat {
-		return nil
-	}
-	if err := s.table.Apply([]Row{st.row()}); err != nil {
-		return fmt.Errorf("store: write %s: %w", stateKey, err)
-	}
-	return nil
-}
-
 // amend changes what the table tells the next start.
 func (s *Store) amend(change func(*state)) error {
 	s.applyMu.Lock()

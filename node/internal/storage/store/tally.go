@@ -71,14 +71,6 @@ func (all *tallies) settle(st state) {
 	}
 }
 
-// forget keeps only which partitions are damaged.
-func (all *tallies) forget() {
-	all.rest = tally{}
-	for p, t := range all.of {
-		all.of[p] = tally{flags: t.flags & damaged}
-	}
-}
-
 // talliesKey is the row of the tallies. It sorts directly behind appliedKey, so the two share a block of the table.
 //
 //	0 position in the log (16)   16 flags of the rest (1)   17 partition (4), flags (1) and sum (8), for each
