@@ -43,7 +43,6 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 		BatchBegin:     func() { m.Peers.Hold() },
 		BatchEnd:       m.endBatch,
 		Alone:          func() bool { return m.Mesh.Len() == 0 },
-		Salvage:        true,
 		Pace:           m.paceStore,
 	}
 }

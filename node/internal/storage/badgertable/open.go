@@ -31,10 +31,8 @@ func Open(o Options) (*Table, error) {
 	if o.salvager.losses, err = readLosses(dir); err != nil {
 		return nil, err
 	}
-	if o.Salvage {
-		if err := cmp.Or(removeEmpty(dir), o.salvager.salvageLogs(dir)); err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(removeEmpty(dir), o.salvager.salvageLogs(dir)); err != nil {
+		return nil, err
 	}
 	if err := checkAfterCrash(dir, o); err != nil {
 		return nil, err

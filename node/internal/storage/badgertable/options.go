@@ -48,8 +48,6 @@ type Options struct {
 	// be nil.
 	Patient func(error) bool
 
-	// Salvage lets Open, Verify and compactions remove the damage that they meet. The caller handles the Losses.
-	Salvage bool
 	// OnlyCopy reports whether no other node has the records. It may be nil.
 	OnlyCopy func() bool
 

@@ -139,10 +139,10 @@ func (t *Table) salvageRange(from, to []byte, reach int, job salvageJob) error {
 	return left.orNil()
 }
 
-// verifyFile checks all of a table file, and salvages it if the options allow that.
+// verifyFile checks all of a table file, and salvages it if it is damaged.
 func (o *Options) verifyFile(name string, job salvageJob) error {
 	err := withTable(name, (*table.Table).VerifyChecksum)
-	if !o.Salvage || !errors.Is(err, record.ErrCorrupt) {
+	if !errors.Is(err, record.ErrCorrupt) {
 		return err
 	}
 	job.wanted = func(indexedFile, int) bool { return true }
@@ -156,10 +156,7 @@ func (o *Options) verifyFile(name string, job salvageJob) error {
 // the block in which a scan of them may end.
 func (o *Options) prepareFile(name string) error {
 	open := func() error { return withTable(name, func(*table.Table) error { return nil }) }
-	failure := open() // first, because it loads the index with read-ahead
-	if !o.Salvage {
-		return failure
-	}
+	failure := open()   // first, because it loads the index with read-ahead
 	if failure != nil { // that read-ahead may have put sound sectors into one folio with a bad one
 		medium.Forget(name, 0, medium.Whole)
 	}

@@ -83,7 +83,7 @@ func (s *tableScan) next() (found bool, err error) {
 		}
 		if s.key = append(s.key[:0], key...); !item.IsDeletedOrExpired() {
 			s.value, err = s.t.value(s.value[:0], s.txn, item)
-			if s.t.opts.Salvage && errors.Is(err, errPieces) {
+			if errors.Is(err, errPieces) {
 				return true, nil // the empty value fails its reader's checksum, and the scan can go on
 			}
 			return err == nil, damage(err)

@@ -28,7 +28,7 @@ type Policy struct {
 	FileBytes int
 }
 
-// Options of a Directory. All but Salvage are required.
+// Options of a Directory. All are required.
 type Options struct {
 	// FileBytes bounds the keys and records of one file. Writers hold a few times as much in memory together.
 	FileBytes int
@@ -39,8 +39,6 @@ type Options struct {
 	// Busy is wrapped by errors that a shortage of descriptors causes. Closed is returned after Close.
 	Busy, Closed error
 	Logger       *slog.Logger
-	// Salvage lets Open accept a file that is missing or has a damaged index: see File.Failure.
-	Salvage bool
 }
 
 // Directory holds the current Set of each partition. Its owner keeps their lists durable.
@@ -68,6 +66,7 @@ func New(disk Disk, o Options) *Directory {
 }
 
 // Open opens the files in the given results of Set.List, and removes all others. It precedes any other use of d.
+// It accepts a file that is missing or has a damaged index: see File.Failure.
 func (d *Directory) Open(lists map[ring.Partition][]byte) error {
 	var opening errgroup.Group
 	opening.SetLimit(8)
@@ -98,7 +97,7 @@ func (d *Directory) openList(p ring.Partition, list []byte) (err error) {
 	for i, f := range files {
 		f.dir, f.name = d, fileName(p, f.id)
 		err = f.open()
-		if d.o.Salvage && (errors.Is(err, ErrChecksum) || errors.Is(err, fs.ErrNotExist)) {
+		if errors.Is(err, ErrChecksum) || errors.Is(err, fs.ErrNotExist) {
 			f.failure, f.first, f.unmap = err, []byte{0}, func() {} // it may hold any key up to its last
 			err = nil
 		}

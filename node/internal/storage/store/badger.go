@@ -14,17 +14,14 @@ import (
 const MinTableMemoryBytes = badgertable.MinTableMemoryBytes
 
 // BadgerTable is a Table in Badger.
-type BadgerTable struct {
-	table   *badgertable.Table
-	salvage bool
-}
+type BadgerTable struct{ table *badgertable.Table }
 
 // OpenBadger opens or creates a table in o.Dir: in table, or where one was built by an earlier release.
 func OpenBadger(o Options) (*BadgerTable, error) {
 	table, err := badgertable.Open(*o.forTable())
 	switch {
 	case err == nil:
-		return &BadgerTable{table, o.Salvage}, nil
+		return &BadgerTable{table}, nil
 	case errors.Is(err, badgertable.ErrDirectory):
 		return nil, err
 	case limits.OutOfFiles(err):
@@ -40,7 +37,7 @@ func (o *Options) forTable() *badgertable.Options {
 	return &badgertable.Options{
 		Dir: o.Dir, Logger: o.Logger, TableMemoryBytes: o.TableMemoryBytes, MemTableBytes: o.MemTableBytes,
 		MemTables: o.MemTables, BlockCacheBytes: o.BlockCacheBytes,
-		CheckDescriptors: o.fds.check, Patient: o.fds.patient, Salvage: o.Salvage, OnlyCopy: o.Alone,
+		CheckDescriptors: o.fds.check, Patient: o.fds.patient, OnlyCopy: o.Alone,
 	}
 }
 
@@ -71,7 +68,7 @@ func (s *Store) watchTable(stop <-chan struct{}) {
 func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error) {
 	value, found, err = t.table.Get(dst, key)
 	// No repair takes care of the node's own rows, so their reader cannot leave the damage for later.
-	if t.salvage && errors.Is(err, ErrTableDamaged) && key[0] != spaceRecord {
+	if errors.Is(err, ErrTableDamaged) && key[0] != spaceRecord {
 		if t.table.DiscardDamageAt(key) == nil {
 			value, found, err = t.table.Get(dst, key)
 		}

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/base/limits"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/basefile"
 	"kai/node/record"
@@ -49,7 +48,7 @@ func (s *Store) newBases() *bases {
 	return &bases{
 		Directory: basefile.New(disk, basefile.Options{
 			FileBytes: s.opts.Bases.FileBytes, RecordBytes: s.opts.baseRecordBytes(), Admit: s.admitBase,
-			Busy: ErrBusy, Closed: ErrClosed, Logger: s.log, Salvage: s.opts.Salvage,
+			Busy: ErrBusy, Closed: ErrClosed, Logger: s.log,
 		}),
 		shrinking: make(slowLock, 1), wake: make(chan struct{}, 1),
 		unscanned: map[ring.Partition]int64{}, littered: map[ring.Partition]bool{},
@@ -258,7 +257,7 @@ func (s *Store) verifyBases(pause func(took time.Duration) error) error {
 				err = all[i].Verify()
 			}
 			files.Release()
-			if s.opts.Salvage && errors.Is(err, record.ErrCorrupt) {
+			if errors.Is(err, record.ErrCorrupt) {
 				s.noteDamage(p, err, false)
 				err = nil
 			}
@@ -271,16 +270,4 @@ func (s *Store) verifyBases(pause func(took time.Duration) error) error {
 		}
 	}
 	return nil
-}
-
-// reverifyBases checks the base files of a condemned table.
-func (s *Store) reverifyBases(st state) error {
-	if !st.Damaged || s.opts.Salvage {
-		return nil
-	}
-	err := s.verifyBases(func(time.Duration) error { return nil })
-	if err != nil && !limits.OutOfFiles(err) {
-		return fmt.Errorf("%w: %w. %s", ErrTableDamaged, err, whatToDo)
-	}
-	return err
 }

@@ -29,7 +29,6 @@ type blobs struct {
 	handles   blobHandles
 	fds       *descriptors
 	log       *slog.Logger
-	salvage   bool                             // see Options.Salvage
 	report    func(key []byte, err error) bool // see Store.reportCorrupt
 
 	lastID  atomic.Uint64
@@ -69,7 +68,7 @@ func newBlobs(disk Disk, table Table, o *Options) *blobs {
 		disk: disk, table: table, least: o.BlobBytes, large: o.baseRecordBytes(), runBytes: o.runBytes,
 		fileBytes: min(2*o.SegmentBytes, 64<<20),
 		files:     map[uint64]*blobFile{}, handles: blobHandles{disk: disk, most: maxOpenBlobs(limits.FileLimit())},
-		fds: o.fds, log: o.Logger, salvage: o.Salvage,
+		fds: o.fds, log: o.Logger,
 	}
 	b.writer.blobs = b
 	b.readers.Store(new(atomic.Int64))
@@ -102,9 +101,6 @@ func (b *blobs) open() error {
 		f := b.files[id]
 		if f == nil || f.torn < size {
 			err := fmt.Errorf("%w: blob file %s is missing or truncated", ErrTableDamaged, blobName(id))
-			if !b.salvage {
-				return fmt.Errorf("%w. %s", err, whatToDo)
-			}
 			f = &blobFile{id: id, handles: &b.handles, torn: size}
 			b.files[id] = f
 			b.lastID.Store(max(b.lastID.Load(), id))

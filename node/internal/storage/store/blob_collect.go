@@ -246,7 +246,7 @@ func (b *blobs) eachLive(f *blobFile, freed freedSet, stopped func() bool, fn fu
 		next, failure = int64(entry.offset)+1, err
 		return err
 	})
-	if !b.salvage || failure != nil || !errors.Is(err, record.ErrCorrupt) {
+	if failure != nil || !errors.Is(err, record.ErrCorrupt) {
 		return err
 	}
 	b.taint(f, err)
@@ -380,7 +380,7 @@ func (b *blobs) verifyFile(f *blobFile) error {
 		}
 		return err
 	})
-	if err == nil && b.salvage {
+	if err == nil {
 		err = b.verifyGarbage(f, size, checked)
 	}
 	if err != nil {
@@ -389,11 +389,8 @@ func (b *blobs) verifyFile(f *blobFile) error {
 	// An open descriptor still reads a file that somebody has removed.
 	file, err := b.disk.Open(blobName(f.id))
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: blob file %s has been removed", record.ErrCorrupt, blobName(f.id))
-		if b.salvage {
-			b.taint(f, err)
-			return nil
-		}
+		b.taint(f, fmt.Errorf("%w: blob file %s has been removed", record.ErrCorrupt, blobName(f.id)))
+		return nil
 	}
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ func (r *replay) load(seq uint64, file File) ([]byte, error) {
 		return buf, nil
 	}
 	disk := r.s.osDisk()
-	if disk == nil || !r.s.opts.Salvage || !medium.IsUnreadable(err) {
+	if disk == nil || !medium.IsUnreadable(err) {
 		return nil, err
 	}
 	reading, err := medium.Await(disk.path(segmentName(seq)), 0, size)

@@ -37,9 +37,6 @@ type Options struct {
 	BatchBegin, BatchEnd func()
 	// Alone tells whether this node has no peers: see pacer. It must not block. Nil: it has.
 	Alone func() bool
-	// Salvage says that the caller uses WatchDamage before it reads any record. The store then sets damaged bytes aside
-	// wherever it meets them, and marks their partitions. Otherwise damage fails Open, or the store.
-	Salvage bool
 	// Pace charges bytes of background work to the latency budget, and returns how long to wait. Nil: no budget.
 	Pace func(bytes int) time.Duration
 	// BootID names this start of the machine (/proc/sys/kernel/random/boot_id). Empty: not known; any

@@ -68,9 +68,6 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.bases.recallGarbage(st.Garbage)
-	if err := s.reverifyBases(st); err != nil {
-		return err
-	}
 	if err := s.checkDissolves(st); err != nil {
 		return err
 	}
@@ -188,7 +185,7 @@ type replay struct {
 const replayBytes = 8 << 20
 
 func (r *replay) run(seqs []uint64, st state) error {
-	r.rows, r.unneeded = map[string]Row{}, r.s.opts.Salvage && st.Clean && !st.Logging
+	r.rows, r.unneeded = map[string]Row{}, st.Clean && !st.Logging
 	next := r.applied.segment
 	for _, seq := range seqs {
 		if seq < r.applied.segment {
@@ -305,14 +302,14 @@ const unneededLog = "store_damage_removed: an unneeded part of the log was damag
 // invalid handles bytes that are no entry. It returns the offset at which the log goes on, or sets cut.
 func (r *replay) invalid(seq uint64, buf []byte, off int) (next int, err error) {
 	r.end = position{seq, uint32(off)}
-	if r.s.opts.Salvage && r.end.less(r.applied) && int(r.applied.offset) <= len(buf) {
+	if r.end.less(r.applied) && int(r.applied.offset) <= len(buf) {
 		r.s.log.Warn(unneededLog, "file", segmentName(seq), "offset", off)
 		return int(r.applied.offset), nil
 	}
 	if err = r.doubt(seq, buf, off); err == nil && !r.unneeded && r.isUnreadable(buf, off) {
 		err = r.damaged("the disk cannot read whether it ends there. If that error passes, start the node again")
 	}
-	if r.s.opts.Salvage && (err != nil || r.continues(seq)) {
+	if err != nil || r.continues(seq) {
 		if next, ok := r.passDamage(seq, buf, off); ok {
 			return next, nil
 		}

@@ -41,9 +41,6 @@ var (
 
 // suspect has the damaged blocks of p set aside soon.
 func (s *Store) suspect(p ring.Partition) {
-	if !s.opts.Salvage {
-		return
-	}
 	s.salvage.mu.Lock()
 	defer s.salvage.mu.Unlock()
 	s.salvage.suspects[p] = true

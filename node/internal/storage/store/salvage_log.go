@@ -67,7 +67,7 @@ func (r *replay) continues(seq uint64) bool {
 // correctHeader undoes a flipped bit in the header of a segment.
 func (r *replay) correctHeader(seq uint64, buf []byte) bool {
 	intact := func() bool { return checkHeader(buf, seq) == nil }
-	if !r.s.opts.Salvage || !bitflip.Search(buf[:min(len(buf), segmentHeaderLen)], intact) {
+	if !bitflip.Search(buf[:min(len(buf), segmentHeaderLen)], intact) {
 		return false
 	}
 	r.s.log.Warn(badgertable.BitCorrected, "file", segmentName(seq), "offset", 0)

@@ -51,7 +51,7 @@ var forking sync.RWMutex
 
 func (v *salvaged) open() (err error) {
 	forking.Lock()
-	o := small(Options{Dir: v.dir, Salvage: true, BlobBytes: 2000, VerifyEvery: -1})
+	o := small(Options{Dir: v.dir, BlobBytes: 2000, VerifyEvery: -1})
 	forking.Unlock()
 	o.MemTableBytes, o.OverlayBytes, o.SegmentBytes = 128<<10, 128<<10, 64<<10
 	if v.wide {

@@ -136,7 +136,8 @@ func (l slowLock) Lock()   { l <- struct{}{} }
 func (l slowLock) Unlock() { <-l }
 
 // Open opens or creates the store and replays the commit log into the table. It starts no goroutine
-// of its own, but nothing is committed before Run.
+// of its own, but nothing is committed before Run. Open sets damaged bytes aside and marks their partitions, so the
+// caller must use WatchDamage before it reads any record.
 func Open(opts Options) (*Store, error) {
 	if err := opts.fill(); err != nil {
 		return nil, err

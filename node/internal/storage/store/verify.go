@@ -85,18 +85,15 @@ func (s *Store) failDamaged(what string, err error) {
 // condemn makes the next Open verify the table before anything else.
 func (s *Store) condemn() error { return s.amend(func(st *state) { st.Damaged = true }) }
 
-// reverify checks a condemned table. It may be whole after all: the fault may have been in memory.
+// reverify checks a condemned table. It may be whole after all: the fault may have been in memory. Damage to other
+// files concerns only records, and is left to repair.
 func (s *Store) reverify(st state) error {
 	if !st.Damaged {
 		return nil
 	}
 	s.log.Warn("store_table_condemned: the table failed its daily check; verifying it before starting, which may " +
 		"take minutes")
-	verify := s.verify
-	if s.opts.Salvage { // damage to other files concerns only records
-		verify = s.table.Verify
-	}
-	if err := verify(func(time.Duration) error { return nil }); limits.OutOfFiles(err) {
+	if err := s.table.Verify(func(time.Duration) error { return nil }); limits.OutOfFiles(err) {
 		return err
 	} else if err != nil && !errors.As(err, new(*badgertable.Unreadable)) { // those are left to whoever needs them
 		return fmt.Errorf("%w: %w. %s", ErrTableDamaged, err, whatToDo)

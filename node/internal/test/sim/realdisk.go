@@ -2,6 +2,9 @@ package sim
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -53,12 +56,41 @@ func (d *realDisk) open(o store.Options, m *mood) (*realVolume, error) {
 	o.SegmentBytes, o.MemTableBytes, o.MemTables, o.ReserveBytes = 16<<10, 16<<10, 1, -1
 	o.BlobBytes = 54 // base files take eight times that, which leaves the largest values to the log
 	o.Bases.MinBytes, o.Bases.FileBytes = 1, 512
-	o.Salvage = false // no scenario damages the disk, so a start must not pass over what a crash has left
+	// No scenario damages the disk, so a start must have nothing to repair. Some repairs only log a warning, and some
+	// mark a partition, which WatchDamage finds.
+	var warnings warningLog
+	o.Logger = slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	s, err := store.Open(o)
 	if err != nil {
 		return nil, err
 	}
+	if text := warnings.end(); text != "" {
+		return nil, errors.Join(fmt.Errorf("store: a start on a sound disk warns: %s", text), s.Close())
+	}
 	return &realVolume{Store: s, disk: d.disk, mood: m, waiting: map[*heard]uint64{}}, nil
+}
+
+// warningLog keeps what is written to it until end is called.
+type warningLog struct {
+	mu    sync.Mutex
+	text  []byte
+	ended bool
+}
+
+func (l *warningLog) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.ended {
+		l.text = append(l.text, line...)
+	}
+	return len(line), nil
+}
+
+func (l *warningLog) end() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
+	return string(l.text)
 }
 
 // realVolume is one incarnation's store. An aborted store never answers, so that the volume does,
