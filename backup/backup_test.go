@@ -29,6 +29,7 @@ const (
 
 // held is a Source: the records of a cluster, by partition and key.
 type held struct {
+	NoChangeIndex
 	mu         sync.Mutex
 	partitions [testPartitions]map[string]string
 	fail       error
@@ -1033,6 +1034,12 @@ func (w wideSource) Sums(context.Context, int) (sums []uint64, err error) {
 		sums = append(sums, hashOf(fmt.Sprint(leaf), v))
 	}
 	return sums, nil
+}
+
+func (wideSource) Changes(
+	ctx context.Context, p int, since []LeafSum, yield func(Change) error, pause func() error,
+) ([]int, error) {
+	return NoChangeIndex{}.Changes(ctx, p, since, yield, pause)
 }
 
 func (w wideSource) Records(_ context.Context, _ int, leaves []int, yield func(Record) error, _ func() error) error {

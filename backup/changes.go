@@ -6,14 +6,17 @@ import (
 	"fmt"
 )
 
-// ChangeSource is a Source that can name the records that have changed, without reading the others.
-type ChangeSource interface {
-	Source
-	// Changes calls yield once for each key that may differ between the state that a leaf had with the given sum and
-	// its state now. It returns the leaves for which it cannot tell, and yields nothing of those. It is called after
-	// Sums, and treats yield and pause as Records does.
-	Changes(ctx context.Context, partition int, since []LeafSum, yield func(Change) error, pause func() error) (
-		unknown []int, err error)
+// NoChangeIndex implements Source.Changes for a source that cannot name its changes. Its leaves are scanned instead.
+type NoChangeIndex struct{}
+
+// Changes returns all leaves as unknown.
+func (NoChangeIndex) Changes(
+	_ context.Context, _ int, since []LeafSum, _ func(Change) error, _ func() error,
+) (unknown []int, err error) {
+	for _, s := range since {
+		unknown = append(unknown, s.Leaf)
+	}
+	return unknown, nil
 }
 
 // LeafSum identifies an earlier state of a leaf.
@@ -109,15 +112,14 @@ func (u *update) isUser(key, value []byte) bool {
 
 // fromIndex applies the changes that the source can name, and returns the leaves for which it cannot.
 func (u *update) fromIndex(ctx context.Context, leaves []int) (unknown []int, err error) {
-	source, ok := u.o.Source.(ChangeSource)
-	if !ok || len(leaves) == 0 {
+	if len(leaves) == 0 {
 		return leaves, nil
 	}
 	since, wanted := make([]LeafSum, len(leaves)), newLeafSet(leaves, u.o.Leaves)
 	for i, l := range leaves {
 		since[i] = LeafSum{l, u.b.table.leaves[l].sum}
 	}
-	return source.Changes(ctx, u.b.entry.Partition, since, func(c Change) error {
+	return u.o.Source.Changes(ctx, u.b.entry.Partition, since, func(c Change) error {
 		if err := wanted.check(c.Leaf); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 // versioned is a Source of 160-byte records that compress by half. Record i is in partition i % partitions.
 type versioned struct {
+	NoChangeIndex
 	partitions int
 	versions   []uint32
 }
@@ -48,7 +49,8 @@ func (v *versioned) Records(_ context.Context, p int, leaves []int, yield func(R
 // changeOnePercent takes a full snapshot, and one after each of several changes to 1 % of the records.
 func changeOnePercent(t *testing.T, partitions, recordsEach, times int, each func(b *Bucket, full, next Done)) {
 	_, b := newFaultBucket(1)
-	v, r := &versioned{partitions, make([]uint32, partitions*recordsEach)}, rand.New(rand.NewPCG(3, 3))
+	v := &versioned{partitions: partitions, versions: make([]uint32, partitions*recordsEach)}
+	r := rand.New(rand.NewPCG(3, 3))
 	o := layered(b, v)
 	o.Partitions, o.Leaves = partitions, sizedLeaves
 	full := takeWith(t, o, "full")

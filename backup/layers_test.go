@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// indexed is a ChangeSource that remembers every state of a leaf whose sum it has reported.
+// indexed is a Source that remembers every state of a leaf whose sum it has reported.
 type indexed struct {
 	*held
 	states  map[[2]uint64]map[string]string // by partition and sum

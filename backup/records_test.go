@@ -17,6 +17,7 @@ import (
 
 // replica is a Source of encoded records whose sums, like a node's, cover only keys and ballots.
 type replica struct {
+	NoChangeIndex
 	partitions []map[string][]byte
 	random     *rand.ChaCha8
 	stamp      record.Stamp

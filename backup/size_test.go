@@ -20,6 +20,7 @@ const (
 
 // sized is a Source of records with values of 100 bytes, some of which are written again.
 type sized struct {
+	NoChangeIndex
 	versions []byte // of each record; record i is of partition i % sizedParts
 	value    func(i int, version byte) string
 }
@@ -108,7 +109,7 @@ func TestSizes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, b := newFaultBucket(1)
-			s := &sized{make([]byte, sizedRecords*sizedParts), value}
+			s := &sized{versions: make([]byte, sizedRecords*sizedParts), value: value}
 			o := options(b, "n1", s)
 			o.Partitions, o.Leaves = sizedParts, sizedLeaves
 			next := func(id string) Done {

@@ -21,6 +21,11 @@ type Source interface {
 	// yield keeps no slices, and blocks no longer than Options.GiveWay. After about every MiB, Records calls pause,
 	// which may block for long, so it must hold no lock then. It returns the first error of either.
 	Records(ctx context.Context, partition int, leaves []int, yield func(Record) error, pause func() error) error
+	// Changes calls yield once for each key that may differ between the state that a leaf had with the given sum and
+	// its state now. It returns the leaves for which it cannot tell, and yields nothing of those. It is called after
+	// Sums, and treats yield and pause as Records does.
+	Changes(ctx context.Context, partition int, since []LeafSum, yield func(Change) error, pause func() error) (
+		unknown []int, err error)
 }
 
 // Options of New.

@@ -155,7 +155,7 @@ func TestCreateTwice(t *testing.T) {
 }
 
 // few is a backup.Source of one record in each partition, of which two are more than one request.
-type few struct{}
+type few struct{ backup.NoChangeIndex }
 
 func (few) Sums(_ context.Context, p int) ([]uint64, error) {
 	sums := make([]uint64, archive.Leaves)

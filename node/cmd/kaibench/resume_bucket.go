@@ -71,6 +71,7 @@ func generateSnapshot(
 
 // generated is a backup.Source of the load generator's keys and values.
 type generated struct {
+	backup.NoChangeIndex
 	keys   [][]uint32 // by partition
 	values *client
 	first  uint64 // the time of key 0, in ticks

@@ -13,15 +13,13 @@ import (
 type changeReader = func(ctx context.Context, p ring.Partition, since []message.Question,
 	yield func(c message.Change, enc []byte) error, pause func() error) (unknown []int, err error)
 
-var _, _, _ backup.ChangeSource = Source{}, mergedSource{}, flushedSource{}
-
-// Changes implements backup.ChangeSource.
+// Changes implements backup.Source.
 func (s Source) Changes(ctx context.Context, p int, since []backup.LeafSum, yield func(backup.Change) error,
 	pause func() error) (unknown []int, err error) {
 	return readChanges(ctx, s.Replica.OwnChanges, p, since, yield, pause)
 }
 
-// Changes implements backup.ChangeSource.
+// Changes implements backup.Source.
 func (s mergedSource) Changes(ctx context.Context, p int, since []backup.LeafSum, yield func(backup.Change) error,
 	pause func() error) (unknown []int, err error) {
 	return readChanges(ctx, s.merger.Changes, p, since, yield, pause)
@@ -53,20 +51,16 @@ func readChanges(ctx context.Context, read changeReader, p int, since []backup.L
 
 var tombstoneBytes = (&record.Record{Kind: record.Tombstone}).Size()
 
-// Changes implements backup.ChangeSource. If the earlier state held flushed values, or is of another era, no replica
+// Changes implements backup.Source. If the earlier state held flushed values, or is of another era, no replica
 // has had its sum, and the leaf is scanned.
 func (s flushedSource) Changes(ctx context.Context, p int, since []backup.LeafSum, yield func(backup.Change) error,
 	pause func() error) (unknown []int, err error) {
 	era := s.eras.Era()
 	factor, unscaled := sumFactor(era), make([]backup.LeafSum, len(since))
 	for i, l := range since {
-		unscaled[i], unknown = backup.LeafSum{Leaf: l.Leaf, Sum: l.Sum * inverse(factor)}, append(unknown, l.Leaf)
+		unscaled[i] = backup.LeafSum{Leaf: l.Leaf, Sum: l.Sum * inverse(factor)}
 	}
-	source, ok := s.source.(backup.ChangeSource)
-	if !ok {
-		return unknown, nil
-	}
-	return source.Changes(ctx, p, unscaled, func(c backup.Change) error {
+	return s.source.Changes(ctx, p, unscaled, func(c backup.Change) error {
 		if !c.Removed && record.Flushed(c.Key, c.Value, era) {
 			c.Value, c.Sum, c.Removed = nil, 0, true
 		}

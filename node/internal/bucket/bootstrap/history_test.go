@@ -22,6 +22,7 @@ import (
 
 // generation is the records of a cluster, as a backup.Source. It shares no merge rule with the code under test.
 type generation struct {
+	backup.NoChangeIndex
 	id         string
 	partitions int
 	era        uint32

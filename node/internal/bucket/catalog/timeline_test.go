@@ -16,6 +16,7 @@ import (
 
 // emptyBucket is a bucket in a directory, for the snapshots of an empty cluster "c" with one partition.
 type emptyBucket struct {
+	backup.NoChangeIndex
 	*backup.Bucket
 	t   *testing.T
 	dir string

@@ -49,7 +49,7 @@ func (n *stoppedNode) accept(key, value string) {
 }
 
 // oneRecord is a backup.Source with a record in each partition.
-type oneRecord struct{}
+type oneRecord struct{ backup.NoChangeIndex }
 
 func (oneRecord) Sums(context.Context, int) ([]uint64, error) { return []uint64{1}, nil }
 

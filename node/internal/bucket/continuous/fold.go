@@ -54,6 +54,7 @@ func (p *Point) reusableOrigin() backup.Origin {
 // foldSource is a point as a backup.Source. It holds a range of partitions in memory. A partition that does not fit is
 // read again whenever its records are needed.
 type foldSource struct {
+	backup.NoChangeIndex
 	point    *Point
 	fail     func(error) // a snapshot would retry a partition for hours
 	progress Progress

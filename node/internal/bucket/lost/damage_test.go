@@ -31,6 +31,12 @@ func newOneRecord() oneRecord {
 
 func (r oneRecord) Sums(context.Context, int) ([]uint64, error) { return []uint64{r.Sum}, nil }
 
+func (oneRecord) Changes(
+	ctx context.Context, p int, since []backup.LeafSum, yield func(backup.Change) error, pause func() error,
+) ([]int, error) {
+	return backup.NoChangeIndex{}.Changes(ctx, p, since, yield, pause)
+}
+
 func (r oneRecord) Records(_ context.Context, _ int, _ []int, yield func(backup.Record) error, _ func() error) error {
 	return yield(r.Record)
 }

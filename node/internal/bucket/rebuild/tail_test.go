@@ -51,6 +51,12 @@ func (all writes) Sums(context.Context, int) ([]uint64, error) {
 	return []uint64{sum}, nil
 }
 
+func (writes) Changes(
+	ctx context.Context, p int, since []backup.LeafSum, yield func(backup.Change) error, pause func() error,
+) ([]int, error) {
+	return backup.NoChangeIndex{}.Changes(ctx, p, since, yield, pause)
+}
+
 func (all writes) Records(_ context.Context, _ int, _ []int, yield func(backup.Record) error, _ func() error) error {
 	for _, w := range all {
 		if err := yield(backup.Record{Key: []byte(w.key), Value: w.encode(), Sum: w.term()}); err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // noRecords is a backup.Source with one empty leaf in each partition.
-type noRecords struct{}
+type noRecords struct{ backup.NoChangeIndex }
 
 func (noRecords) Sums(context.Context, int) ([]uint64, error) { return []uint64{0}, nil }
 

@@ -32,6 +32,7 @@ var value = record.Record{Kind: record.Value, Flags: 7, Value: []byte("x"), Ball
 // fixture is a bucket and a fake node. The node's one partition has two user records, a tombstone and an internal
 // record. Its admin API has the routes of the released build.
 type fixture struct {
+	backup.NoChangeIndex
 	t      *testing.T
 	ctl    Controller
 	dir    string

@@ -106,6 +106,12 @@ type emptySource int
 
 func (s emptySource) Sums(context.Context, int) ([]uint64, error) { return make([]uint64, s), nil }
 
+func (emptySource) Changes(
+	ctx context.Context, p int, since []backup.LeafSum, yield func(backup.Change) error, pause func() error,
+) ([]int, error) {
+	return backup.NoChangeIndex{}.Changes(ctx, p, since, yield, pause)
+}
+
 func (emptySource) Records(context.Context, int, []int, func(backup.Record) error, func() error) error {
 	return nil
 }
