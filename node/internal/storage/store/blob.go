@@ -164,6 +164,9 @@ func (b *blobs) all() []*blobFile {
 	return files
 }
 
+// path returns the path of a blob file, or "" on a simulated disk.
+func (b *blobs) path(id uint64) string { return b.disk.Path(blobName(id)) }
+
 func (b *blobs) file(id uint64) *blobFile {
 	b.mu.RLock()
 	defer b.mu.RUnlock()

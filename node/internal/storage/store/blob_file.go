@@ -328,7 +328,7 @@ func (d blobDisk) Create(name string, _ int64) (File, error) {
 func (d blobDisk) Open(name string) (File, error) { return d.open(name, os.O_RDONLY) }
 
 func (d blobDisk) open(name string, flag int) (File, error) {
-	f, err := os.OpenFile(d.path(name), flag, 0o600)
+	f, err := os.OpenFile(d.Path(name), flag, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -62,11 +62,11 @@ func (h *blobHandles) readAt(f *blobFile, b []byte, off int64) error {
 // willRead announces a read. Whatever fails here does so again in that read.
 func (h *blobHandles) willRead(f *blobFile, off, length int64) {
 	if file := f.reader.Load(); file != nil {
-		announceRead(*file, off, length)
+		(*file).WillRead(off, length)
 		return
 	}
 	if file, err := h.openFile(f); err == nil {
-		announceRead(file, off, length)
+		file.WillRead(off, length)
 		h.keep(f, &file)
 	}
 }

@@ -17,6 +17,10 @@ type Disk interface {
 	Remove(name string) error
 	// Free is the number of bytes that can still be written.
 	Free() (uint64, error)
+	// Path returns where a file is in the file system, or "" if the disk is simulated.
+	Path(name string) string
+	// SyncsAside reports whether no thread waits in a File.WriteSync.
+	SyncsAside() bool
 }
 
 // File is an open file of a Disk. Writes beyond its end make it longer, if there is room. It is an alias so that
@@ -30,6 +34,8 @@ type File = interface {
 	WriteSync(p []byte, off int64) error
 	// Sync makes all writes durable. After an error the content is unknown.
 	Sync() error
+	// WillRead announces that a range will be read soon. It is only advice.
+	WillRead(off, length int64)
 	Size() (int64, error)
 	Close() error
 }

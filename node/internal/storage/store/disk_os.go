@@ -59,7 +59,7 @@ func (d *OSDisk) Close() error { return d.lock.Close() }
 // Create implements Disk. It writes zeros rather than reserving space: a sync after overwriting
 // written blocks costs a third of one that turns reserved blocks into written ones (DESIGN.md).
 func (d *OSDisk) Create(name string, size int64) (File, error) {
-	f, err := os.OpenFile(d.path(name), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
+	f, err := os.OpenFile(d.Path(name), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (d *OSDisk) Create(name string, size int64) (File, error) {
 
 // Open implements Disk.
 func (d *OSDisk) Open(name string) (File, error) {
-	f, err := os.OpenFile(d.path(name), os.O_RDWR, 0)
+	f, err := os.OpenFile(d.Path(name), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (d *OSDisk) file(f *os.File, size int64) *osFile {
 	return file
 }
 
-// SyncsAside reports whether no thread waits in a File.WriteSync of d.
+// SyncsAside implements Disk.
 func (d *OSDisk) SyncsAside() bool { return !d.direct.off.Load() }
 
 // List implements Disk.
@@ -112,11 +112,11 @@ func (d *OSDisk) List() ([]string, error) {
 
 // Rename implements Disk.
 func (d *OSDisk) Rename(from, to string) error {
-	return durable.Rename(d.path(from), d.path(to))
+	return durable.Rename(d.Path(from), d.Path(to))
 }
 
 // Remove implements Disk.
-func (d *OSDisk) Remove(name string) error { return os.Remove(d.path(name)) }
+func (d *OSDisk) Remove(name string) error { return os.Remove(d.Path(name)) }
 
 // Free implements Disk. The log may be on a disk of its own; then the table, on that of the data directory, may be the one that runs short.
 func (d *OSDisk) Free() (uint64, error) {
@@ -134,7 +134,8 @@ func Space(dir string) (size, free uint64, err error) {
 	return st.Blocks * unit(&st), uint64(st.Bavail) * unit(&st), nil
 }
 
-func (d *OSDisk) path(name string) string { return filepath.Join(d.dir, name) }
+// Path implements Disk.
+func (d *OSDisk) Path(name string) string { return filepath.Join(d.dir, name) }
 
 // osFile is a file of the file system.
 type osFile struct {
@@ -145,6 +146,9 @@ type osFile struct {
 	direct   *os.File // the same, written past the page cache; nil if that cannot be
 	directFd uintptr
 }
+
+// WillRead implements File.
+func (f *osFile) WillRead(off, length int64) { willNeed(f.File, off, length) }
 
 // WriteAt implements File. The writes of small batches are too short to tell Go's scheduler. The header of a segment is one of many, and
 // written with KAI_DURABILITY=always, too, where nothing else may hold up the garbage collector while a file system is frozen.

@@ -25,11 +25,11 @@ func (r *replay) load(seq uint64, file File) ([]byte, error) {
 	if err == nil || errors.Is(err, io.EOF) && int64(n) == size {
 		return buf, nil
 	}
-	disk := r.s.osDisk()
-	if disk == nil || !medium.IsUnreadable(err) {
+	path := r.s.disk.Path(segmentName(seq))
+	if path == "" || !medium.IsUnreadable(err) {
 		return nil, err
 	}
-	reading, err := medium.Await(disk.path(segmentName(seq)), 0, size)
+	reading, err := medium.Await(path, 0, size)
 	if err != nil {
 		return nil, err
 	}
@@ -42,12 +42,12 @@ func (r *replay) load(seq uint64, file File) ([]byte, error) {
 
 // reread replaces the entry or header at off by what the device holds, and reports whether that differs.
 func (r *replay) reread(seq uint64, buf []byte, off int) (changed bool, err error) {
-	disk := r.s.osDisk()
-	if disk == nil {
+	name := r.s.disk.Path(segmentName(seq))
+	if name == "" {
 		return false, nil
 	}
 	length := claimedSize(buf, off) + medium.Sector
-	name, cached := disk.path(segmentName(seq)), buf[off:min(int64(off)+length, int64(len(buf)))]
+	cached := buf[off:min(int64(off)+length, int64(len(buf)))]
 	reading, err := medium.Read(name, int64(off), length)
 	if err != nil || bytes.Equal(reading.Bytes, cached) {
 		return false, err
@@ -81,17 +81,17 @@ func (r *replay) isUnreadable(buf []byte, off int) bool {
 // keepHarmed sets aside the segments in which the replay has given up bytes. They are not used again, but the records
 // that it has passed over are read again later.
 func (r *replay) keepHarmed() error {
-	disk := r.s.osDisk()
-	if disk == nil || r.s.badger == nil {
+	disk := r.s.disk
+	if disk.Path("") == "" || r.s.badger == nil {
 		return nil
 	}
 	for seq := range r.harmed {
-		if err := r.s.badger.SetAside(disk.path(segmentName(seq))); err != nil {
+		if err := r.s.badger.SetAside(disk.Path(segmentName(seq))); err != nil {
 			return err
 		}
 	}
 	for _, entry := range r.skipped {
-		entry.Name = disk.path(entry.Name)
+		entry.Name = disk.Path(entry.Name)
 		if err := r.s.badger.KeepForRetry(entry); err != nil {
 			return err
 		}

@@ -168,10 +168,7 @@ func Open(opts Options) (*Store, error) {
 }
 
 // SyncsAside reports whether no thread waits for the log's disk in a store without Options.Interval.
-func (s *Store) SyncsAside() bool {
-	d := s.osDisk()
-	return d != nil && d.SyncsAside()
-}
+func (s *Store) SyncsAside() bool { return s.disk.SyncsAside() }
 
 // noteWaits says, once, that threads wait for the log's disk, though its syncs were to be made aside.
 func (s *Store) noteWaits() {
@@ -191,7 +188,7 @@ func (s *Store) open() error {
 		s.disk = disk
 		s.owned = append(s.owned, disk)
 	}
-	if s.osDisk() != nil && !s.opts.Interval {
+	if !s.opts.Interval {
 		s.aside = true
 		s.noteWaits()
 	}

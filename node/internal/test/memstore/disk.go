@@ -42,6 +42,7 @@ type file = interface {
 	io.WriterAt
 	WriteSync(p []byte, off int64) error
 	Sync() error
+	WillRead(off, length int64)
 	Size() (int64, error)
 	Close() error
 }
@@ -322,3 +323,12 @@ func (f *memFile) Size() (int64, error) { return int64(len(f.data)), nil }
 
 // Close implements store.File.
 func (f *memFile) Close() error { return nil }
+
+// WillRead does nothing.
+func (*memFile) WillRead(_, _ int64) {}
+
+// Path returns "", because the files are in no file system.
+func (*Disk) Path(string) string { return "" }
+
+// SyncsAside returns true, because a sync blocks no thread.
+func (*Disk) SyncsAside() bool { return true }
