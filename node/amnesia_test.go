@@ -14,13 +14,14 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/storage/store"
+	"kai/node/internal/test/storagetest"
 	"kai/node/internal/test/testwait"
 )
 
 // cutOff makes a data directory as one is left when the power of its machine fails under KAI_DURABILITY=interval.
 func cutOff(t *testing.T) (dir string) {
 	dir = t.TempDir()
-	s, err := store.Open(store.Options{Dir: dir, Interval: true, BootID: "an earlier start of the machine"})
+	s, err := storagetest.Open(store.Options{Dir: dir, Interval: true, BootID: "an earlier start of the machine"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +157,7 @@ func TestFailedStartForgetsNothing(t *testing.T) {
 		if err := Run(t.Context(), cfg, Options{Logger: slog.New(slog.DiscardHandler)}); err == nil {
 			t.Fatalf("%s: it runs", what)
 		}
-		s, err := store.Open(store.Options{Dir: dir, Interval: true, BootID: "a later start of the machine"})
+		s, err := storagetest.Open(store.Options{Dir: dir, Interval: true, BootID: "a later start of the machine"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,6 +18,7 @@ import (
 	"kai/node/internal/cluster"
 	"kai/node/internal/storage/store"
 	"kai/node/internal/test/rig"
+	"kai/node/internal/test/storagetest"
 )
 
 // damage leaves a stopped node unable to start, although all its records are still readable.
@@ -208,7 +209,7 @@ func (s *scene) crashAfterCheckpoint() {
 
 // withStore opens the store of the stopped s.node.
 func (s *scene) withStore(use func(*store.Store)) {
-	opened, err := store.Open(store.Options{Dir: s.node.Data, Logger: slog.New(slog.DiscardHandler)})
+	opened, err := storagetest.Open(store.Options{Dir: s.node.Data, Logger: slog.New(slog.DiscardHandler)})
 	s.Check(err)
 	ctx, cancel := context.WithCancel(s.T.Context())
 	ended := make(chan error, 1)

@@ -74,7 +74,7 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 		Snapshot: "s", Nodes: append([]ring.Node{{ID: "a"}}, peers...),
 	}
 	noFiles := new(atomic.Bool)
-	s, err := store.Open(store.Options{
+	s, err := storagetest.Open(store.Options{
 		Dir: t.TempDir(), Logger: discard, MaxRecordBytes: 2 * maxInFlightBytes, SegmentBytes: 16 << 20,
 		Bases: basefile.Policy{MinBytes: 1},
 	})

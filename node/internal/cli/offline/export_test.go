@@ -21,6 +21,7 @@ import (
 	"kai/node/internal/replication/replica"
 	"kai/node/internal/storage/store"
 	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/storagetest"
 	"kai/node/record"
 )
 
@@ -48,7 +49,7 @@ func value(stamp record.Stamp, text string) record.Record {
 
 func (d disk) create(t *testing.T) string {
 	dir := t.TempDir()
-	s, err := store.Open(store.Options{
+	s, err := storagetest.Open(store.Options{
 		Dir: dir, Logger: slog.New(slog.DiscardHandler), ReserveBytes: -1, MaxRecordBytes: 4 << 10,
 		SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, OverlayBytes: 1 << 20,
 		BlobBytes: 1,

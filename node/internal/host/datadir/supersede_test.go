@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"kai/node/internal/storage/store"
+	"kai/node/internal/test/storagetest"
 	"kai/node/internal/test/testwait"
 )
 
@@ -80,7 +81,7 @@ func (c commitResult) Committed(err error) { c <- err }
 // An export needs all of a store's files, including the note that shows whether the log has lost its end.
 func TestSetAsideLeavesNoFileOfTheStoreBehind(t *testing.T) {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	s, err := store.Open(store.Options{Dir: dir, Logger: log})
+	s, err := storagetest.Open(store.Options{Dir: dir, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}

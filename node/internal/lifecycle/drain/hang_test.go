@@ -12,6 +12,7 @@ import (
 	"kai/node/internal/base/beat"
 	"kai/node/internal/storage/store"
 	"kai/node/internal/test/memstore"
+	"kai/node/internal/test/storagetest"
 )
 
 // A disk that responds again ends only the drain that its hang began.
@@ -90,7 +91,7 @@ func TestDiskThatHangsDuringALoad(t *testing.T) {
 		var latency atomic.Int64
 		log := slog.New(slog.DiscardHandler)
 		slow := memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Duration(latency.Load()) }}
-		s, err := store.Open(store.Options{Disk: memstore.NewDisk(slow), Table: memstore.NewTable(), Logger: log})
+		s, err := storagetest.Open(store.Options{Disk: memstore.NewDisk(slow), Table: memstore.NewTable(), Logger: log})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -93,7 +93,7 @@ func (w *ward) must(err error) {
 
 func (w *ward) start(id ring.NodeID) {
 	n, log := w.nodes[id], slog.New(slog.DiscardHandler)
-	s, err := store.Open(store.Options{
+	s, err := storagetest.Open(store.Options{
 		Disk: n.disk, Table: failingTable{n.table, n},
 		OverlayBytes: 1 << 20, SegmentBytes: 256 << 10, ReserveBytes: -1,
 	})

@@ -71,7 +71,7 @@ func TestAttachMutants(t *testing.T) {
 
 func simulateNewcomer(seed uint64) error {
 	disk := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
-	s, err := store.Open(store.Options{
+	s, err := storagetest.Open(store.Options{
 		Disk: disk, Table: memstore.NewTable(), CacheBytes: 256 << 10, OverlayBytes: 64 << 10, SegmentBytes: 256 << 10,
 		ReserveBytes: -1, Bases: basefile.Policy{MinBytes: 1, FileBytes: 1 << 10},
 	})

@@ -52,7 +52,7 @@ func stateAt(key []byte, kind record.Kind, at time.Time) []byte {
 }
 
 func withDeferring(check func(deferring) error) error {
-	s, err := store.Open(store.Options{
+	s, err := storagetest.Open(store.Options{
 		Disk: memstore.NewDisk(memstore.DiskOptions{}), Table: memstore.NewTable(), CacheBytes: 256 << 10,
 		OverlayBytes: 64 << 10, SegmentBytes: 256 << 10, ReserveBytes: -1,
 		Bases: basefile.Policy{MinBytes: 1},

@@ -42,7 +42,7 @@ func TestDamageThatACompactionMeetsEndsTheVote(t *testing.T) {
 		t.Error(s.Failure())
 	}
 	stop()
-	if _, err := Open(opts); !errors.Is(err, ErrTableDamaged) {
+	if _, err := openStore(opts); !errors.Is(err, ErrTableDamaged) {
 		t.Errorf("the next start: %v", err)
 	}
 }

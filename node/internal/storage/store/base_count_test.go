@@ -25,7 +25,7 @@ func loseDissolvedRows(t *testing.T) error {
 	}
 	open := func(table Table) error {
 		opts.Disk, opts.Table = disk.Clone(), table
-		s, err := Open(opts)
+		s, err := openStore(opts)
 		if err != nil {
 			return err
 		}

@@ -85,7 +85,7 @@ func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
 			}
 			<-s.Failed()
 			stop()
-			if _, err := Open(opts); !errors.Is(err, ErrTableDamaged) || !strings.Contains(err.Error(), "base file") {
+			if _, err := openStore(opts); !errors.Is(err, ErrTableDamaged) || !strings.Contains(err.Error(), "base file") {
 				t.Errorf("the next start returns %v", err)
 			}
 		})

@@ -159,7 +159,7 @@ func BenchmarkOpen(b *testing.B) {
 	_, stop := running(b, opts)
 	stop()
 	for b.Loop() {
-		s, err := Open(opts)
+		s, err := openStore(opts)
 		if err != nil {
 			b.Fatal(err)
 		}

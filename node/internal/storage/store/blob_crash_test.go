@@ -52,7 +52,7 @@ func losePowerAfterEachRow(t *testing.T) error {
 	opts := small(Options{Disk: disk, Table: table})
 	opts.OverlayBytes, opts.SegmentBytes = 8<<10, 4<<10
 	withBlobs(&opts)
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func losePowerAfterEachRow(t *testing.T) error {
 // recovers opens a store and collects its garbage. Each key must then be at least as new as given, and no file may
 // count more live bytes than it has.
 func recovers(opts Options, least map[string]uint64) error {
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func TestNothingIsCommittedAfterAFailedBlobWrite(t *testing.T) {
 	disk := emptyDisk()
 	opts := small(Options{Disk: disk, Table: memstore.NewTable()})
 	withBlobs(&opts)
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}

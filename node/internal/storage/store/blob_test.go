@@ -60,7 +60,7 @@ func TestLaterTableFormatIsRefused(t *testing.T) {
 	if err := table.Apply([]Row{row}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := Open(small(Options{Disk: emptyDisk(), Table: table}))
+	_, err := openStore(small(Options{Disk: emptyDisk(), Table: table}))
 	if err == nil || !strings.Contains(err.Error(), "format 5") {
 		t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func TestBlobDamageIsFound(t *testing.T) {
 			}
 			opts := blobOptions(dir)
 			opts.VerifyEvery = time.Millisecond
-			s, err := Open(opts)
+			s, err := openStore(opts)
 			if c.refused != errors.Is(err, ErrTableDamaged) || !c.refused && err != nil {
 				t.Fatal(err)
 			} else if c.refused {
@@ -237,7 +237,7 @@ func TestBlobDamageIsFound(t *testing.T) {
 			stop := begun(t, s)
 			testwait.Until(t, "the daily check fails", func() bool { return errors.Is(s.Failure(), record.ErrCorrupt) })
 			stop()
-			if _, err := Open(opts); !errors.Is(err, ErrTableDamaged) {
+			if _, err := openStore(opts); !errors.Is(err, ErrTableDamaged) {
 				t.Errorf("the next start: %v", err)
 			}
 		})

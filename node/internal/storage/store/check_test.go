@@ -50,7 +50,7 @@ func (c *checked) open() (err error) {
 	if o.BlobBytes = 256; c.tune != nil {
 		c.tune(&o)
 	}
-	if c.s, err = Open(o); err != nil {
+	if c.s, err = openStore(o); err != nil {
 		return err
 	}
 	c.stop = begun(c.t, c.s)

@@ -82,7 +82,7 @@ func TestScanHoldsChunks(t *testing.T) {
 func TestManyChunks(t *testing.T) {
 	for _, before := range []uint64{0, 1 << 31, 1 << 32} {
 		opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable(), CacheBytes: 1 << 20})
-		s, err := Open(opts)
+		s, err := openStore(opts)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -215,7 +215,7 @@ func crashes(t *testing.T, seed uint64, interval bool) {
 	var least int64
 	for life := range 8 {
 		opts.Disk, opts.Table, opts.BootID = disk, table, strconv.Itoa(life)
-		s, err := Open(opts)
+		s, err := openStore(opts)
 		if err != nil {
 			t.Fatalf("life %d: %v", life, err)
 		}
@@ -266,7 +266,7 @@ func failedStart(
 		table.SetError(eio)
 	}
 	opts.Disk, opts.Table = disk, table
-	if s, err := Open(opts); err == nil {
+	if s, err := openStore(opts); err == nil {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}

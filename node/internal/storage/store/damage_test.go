@@ -18,7 +18,7 @@ import (
 func rotated(t *testing.T) (dir string, want map[string]uint64, last string) {
 	t.Helper()
 	opts := small(Options{Dir: t.TempDir()})
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestDamagedFiles(t *testing.T) {
 // opensWhole demands that dir holds what is wanted, or that this is told.
 func opensWhole(t *testing.T, dir, what string, want map[string]uint64) {
 	t.Helper()
-	s, err := Open(small(Options{Dir: dir}))
+	s, err := openStore(small(Options{Dir: dir}))
 	if err != nil {
 		if !strings.Contains(err.Error(), whatToDo) {
 			t.Errorf("%s: does not say what to do: %v", what, err)
@@ -179,7 +179,7 @@ func TestTableThatCannotBeOpened(t *testing.T) {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Open(small(Options{Dir: bad})); err == nil || !strings.Contains(err.Error(), whatToDo) {
+		if _, err := openStore(small(Options{Dir: bad})); err == nil || !strings.Contains(err.Error(), whatToDo) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

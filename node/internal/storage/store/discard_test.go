@@ -31,7 +31,7 @@ func flippedTable(t *testing.T, text string, verifyEvery time.Duration) *Store {
 		t.Fatal(err)
 	}
 	stop()
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}

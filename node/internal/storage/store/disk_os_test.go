@@ -153,7 +153,10 @@ func TestWaitsForSyncsIsLogged(t *testing.T) {
 		}
 		disk.direct.off.Store(tt.refused)
 		var out bytes.Buffer
-		s, err := Open(Options{Dir: t.TempDir(), Disk: disk, Table: memstore.NewTable(), Interval: tt.interval, Logger: slog.New(slog.NewTextHandler(&out, nil))})
+		s, err := openStore(Options{
+			Dir: t.TempDir(), Disk: disk, Table: memstore.NewTable(), Interval: tt.interval,
+			Logger: slog.New(slog.NewTextHandler(&out, nil)),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -252,7 +252,7 @@ func TestNoSegmentIsToldOnce(t *testing.T) {
 // Every write is answered once, whatever becomes of it.
 func TestQueueIsBounded(t *testing.T) {
 	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -285,7 +285,7 @@ func TestQueueIsBounded(t *testing.T) {
 func TestQueueTakesLargeValue(t *testing.T) {
 	opts := small(Options{Disk: emptyDisk(), Table: memstore.NewTable()})
 	opts.QueueBytes, opts.MaxRecordBytes, opts.SegmentBytes = 64<<10, 1<<20, 4<<20
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -321,7 +321,7 @@ func TestTooLarge(t *testing.T) {
 func TestAbortTellsNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Second }})
-		s, err := Open(small(Options{Disk: disk, Table: memstore.NewTable()}))
+		s, err := openStore(small(Options{Disk: disk, Table: memstore.NewTable()}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -416,7 +416,7 @@ func TestDamagedTableFile(t *testing.T) {
 // intact reads all of a table; false: an error was reported. Wrong answers end the test.
 func intact(t *testing.T, dir string) bool {
 	opts := small(Options{Dir: dir})
-	if err := opts.fill(); err != nil {
+	if err := withHooks(&opts).fill(); err != nil {
 		t.Fatal(err)
 	}
 	table, err := OpenBadger(opts)
@@ -444,7 +444,7 @@ func intact(t *testing.T, dir string) bool {
 func TestDirectoryIsLocked(t *testing.T) {
 	opts := small(Options{Dir: t.TempDir()})
 	_, stop := running(t, opts)
-	if _, err := Open(opts); !errors.Is(err, ErrInUse) {
+	if _, err := openStore(opts); !errors.Is(err, ErrInUse) {
 		t.Fatalf("second open: %v", err)
 	}
 	stop()
@@ -461,7 +461,7 @@ func TestAmnesia(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			disk, table := emptyDisk(), memstore.NewTable()
 			opts := small(Options{Disk: disk, Table: table, Interval: c.interval, BootID: "a"})
-			s, err := Open(opts)
+			s, err := openStore(opts)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -481,7 +481,7 @@ func TestAmnesia(t *testing.T) {
 			// It is reported at each start from then on, even if the setting changes.
 			for round := range 3 {
 				opts.Interval = round == 0 == c.interval
-				s, err := Open(opts)
+				s, err := openStore(opts)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -499,7 +499,7 @@ func TestAmnesia(t *testing.T) {
 func TestRunReturnsAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
-		s, err := Open(small(Options{Disk: disk, Table: memstore.NewTable()}))
+		s, err := openStore(small(Options{Disk: disk, Table: memstore.NewTable()}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -530,7 +530,9 @@ func TestRunReturnsAfterAFailure(t *testing.T) {
 func TestOpenOnFullDisk(t *testing.T) {
 	disk := emptyDisk()
 	disk.SetFaults(memstore.DiskFaults{Create: syscall.ENOSPC})
-	_, err := Open(Options{Dir: t.TempDir(), Disk: disk, Table: memstore.NewTable(), SegmentBytes: 32 << 20, ReserveBytes: 512 << 20})
+	_, err := openStore(Options{
+		Dir: t.TempDir(), Disk: disk, Table: memstore.NewTable(), SegmentBytes: 32 << 20, ReserveBytes: 512 << 20,
+	})
 	for _, part := range []string{"no space left on device", "a log segment needs 32 MiB", "more than 512 MiB free"} {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("%q is not in: %v", part, err)
@@ -550,7 +552,7 @@ func TestStartOnFullDisk(t *testing.T) {
 	put(t, s, "key", 1, 0)
 	stop()
 	disk.SetFree(500_000) // there are spare segments
-	if _, err := Open(opts); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "make room") {
+	if _, err := openStore(opts); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "make room") {
 		t.Errorf("on a full disk: %v", err)
 	}
 	disk.SetCapacity(0)
@@ -586,7 +588,7 @@ func TestLogIsRemoved(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			opts := small(Options{Dir: t.TempDir()})
-			s, err := Open(opts)
+			s, err := openStore(opts)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -617,7 +619,7 @@ func TestLogIsRemoved(t *testing.T) {
 				}
 				return
 			}
-			if _, err := Open(opts); !errors.Is(err, ErrLogCorrupt) {
+			if _, err := openStore(opts); !errors.Is(err, ErrLogCorrupt) {
 				t.Errorf("the next start: %v", err)
 			}
 		})
@@ -628,7 +630,7 @@ func TestLogIsRemoved(t *testing.T) {
 func TestFlushRefused(t *testing.T) {
 	t.Parallel() // mostly waits for Badger's retries
 	opts := small(Options{Dir: t.TempDir()})
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -692,7 +694,7 @@ func TestIntervalFailedSyncIsAmnesia(t *testing.T) {
 func TestIntervalFailedSyncAtStartIsAmnesia(t *testing.T) {
 	disk, table := emptyDisk(), memstore.NewTable()
 	opts := small(Options{Disk: disk, Table: table, Interval: true, BootID: "a"})
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -703,11 +705,11 @@ func TestIntervalFailedSyncAtStartIsAmnesia(t *testing.T) {
 	<-ran
 	_ = s.Close()
 	disk.SetFaults(memstore.DiskFaults{Sync: syscall.EIO})
-	if _, err := Open(opts); !errors.Is(err, syscall.EIO) {
+	if _, err := openStore(opts); !errors.Is(err, syscall.EIO) {
 		t.Fatal(err)
 	}
 	opts.Disk = disk.Crash(nil)
-	s, err = Open(opts)
+	s, err = openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -737,7 +739,7 @@ func TestIntervalFailedWriteIsAmnesia(t *testing.T) {
 // hasKeyOrNoVote opens the store, in which "key" was acknowledged at 1.
 func hasKeyOrNoVote(t *testing.T, opts Options) {
 	t.Helper()
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,9 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"testing"
 	"time"
@@ -88,10 +90,30 @@ func got(t testing.TB, s *Store, key string) uint64 {
 	return uint64(record.PeekBallot(enc).Stamp)
 }
 
+// withHooks fills in the logger and the functions that a member would set, where a test has set none.
+func withHooks(o *Options) *Options {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.BatchBegin == nil {
+		o.BatchBegin = func() {}
+	}
+	if o.BatchEnd == nil {
+		o.BatchEnd = func() {}
+	}
+	if o.Alone == nil {
+		o.Alone = func() bool { return false }
+	}
+	if o.Pace == nil {
+		o.Pace = func(int) time.Duration { return 0 }
+	}
+	return o
+}
+
+func openStore(o Options) (*Store, error) { return Open(*withHooks(&o)) }
+
 // running opens a store and runs it; stop ends it cleanly, and is called at the end of the test.
 func running(t testing.TB, opts Options) (s *Store, stop func()) {
 	t.Helper()
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 func killed(t *testing.T, opts Options, writes int) (dir string, want map[string]uint64) {
 	t.Helper()
 	opts.Dir = t.TempDir()
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestDamagedMemtableLog(t *testing.T) {
 		if err := os.WriteFile(name, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s, err := Open(small(Options{Dir: bad}))
+		s, err := openStore(small(Options{Dir: bad}))
 		if errors.Is(err, ErrLogCorrupt) {
 			refused++
 			continue
@@ -154,7 +154,7 @@ func TestStartsAreKilled(t *testing.T) {
 				table := memstore.NewTable()
 				table.SetLatency(2 * time.Millisecond)
 				opts := small(Options{Disk: disk, Table: table})
-				s, err := Open(opts)
+				s, err := openStore(opts)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -171,7 +171,7 @@ func TestStartsAreKilled(t *testing.T) {
 					opts.Disk, opts.Table = disk, table
 					opened := make(chan error, 1)
 					go func() {
-						s, err := Open(opts)
+						s, err := openStore(opts)
 						if err == nil {
 							_ = s.Close()
 						}
@@ -184,7 +184,7 @@ func TestStartsAreKilled(t *testing.T) {
 					}
 				}
 				opts.Disk, opts.Table = disk, table
-				s, err = Open(opts)
+				s, err = openStore(opts)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -68,7 +68,7 @@ func TestLargeRecordsInTheTableAreReadAndReplaced(t *testing.T) {
 	opts := blobOptions(t.TempDir())
 	opts.MaxRecordBytes = 1 << 20
 	filled := opts
-	if err := filled.fill(); err != nil {
+	if err := withHooks(&filled).fill(); err != nil {
 		t.Fatal(err)
 	}
 	table, err := OpenBadger(filled)

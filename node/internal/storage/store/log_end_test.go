@@ -33,7 +33,7 @@ func copyWithOlderLog(t *testing.T) string {
 func openWithOlderLog(t *testing.T) error {
 	dir := copyWithOlderLog(t)
 	for range 2 { // the first attempt must not remove the evidence
-		s, err := Open(small(Options{Dir: dir}))
+		s, err := openStore(small(Options{Dir: dir}))
 		if err == nil {
 			return errors.Join(errors.New("the store opens without an acknowledged write"), s.Close())
 		}
@@ -66,7 +66,7 @@ func TestLogEndOfAnotherRunOrTornIsIgnored(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(opts.Dir, logEndName), content, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			s, err := Open(opts)
+			s, err := openStore(opts)
 			if err != nil {
 				t.Fatalf("with a note of %d bytes: %v", len(content), err)
 			}

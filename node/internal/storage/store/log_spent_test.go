@@ -87,7 +87,7 @@ func TestLaterLogBesideASpentOneIsRefused(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, later), filepath.Join(mixed, later)); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Open(small(Options{Dir: mixed}))
+	s, err := openStore(small(Options{Dir: mixed}))
 	if err == nil {
 		err = s.Close()
 	}

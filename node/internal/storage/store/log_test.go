@@ -19,7 +19,7 @@ import (
 func logImage(t *testing.T, writes int, pad func(i int) int) (*memstore.Disk, []string) {
 	t.Helper()
 	opts := logOptions(emptyDisk(), memstore.NewTable())
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func freshState(t *testing.T) *memstore.Table {
 // ones, and right.
 func recovered(t *testing.T, disk *memstore.Disk, keys []string) (int, error) {
 	t.Helper()
-	s, err := Open(logOptions(disk, freshState(t)))
+	s, err := openStore(logOptions(disk, freshState(t)))
 	if err != nil {
 		return 0, err
 	}
@@ -164,7 +164,7 @@ func TestLogMissingSegment(t *testing.T) {
 // A file used again holds entries of its former life, whole and with good checksums of their time.
 func TestRecycledSegmentsDoNotResurrect(t *testing.T) {
 	disk, keys := logImage(t, 40, func(int) int { return 200 })
-	s, err := Open(logOptions(disk, freshState(t)))
+	s, err := openStore(logOptions(disk, freshState(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func TestRecycledSegmentsDoNotResurrect(t *testing.T) {
 	if err := table.Apply([]Row{appliedRow(position{segment: seq}), state{Known: true, Logging: true}.row()}); err != nil {
 		t.Fatal(err)
 	}
-	s, err = Open(logOptions(disk, table))
+	s, err = openStore(logOptions(disk, table))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -248,7 +248,7 @@ func TestUnreadableLog(t *testing.T) {
 	s.Abort() // after a clean stop the log is not needed
 	stop()
 	disk.SetFaults(memstore.DiskFaults{Read: syscall.EIO})
-	if _, err := Open(opts); !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), whatToDo) {
+	if _, err := openStore(opts); !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), whatToDo) {
 		t.Error(err)
 	}
 }

@@ -25,7 +25,7 @@ func layeredDirectory(t *testing.T) (dir string, want partitionRecords) {
 	withBlobs(&opts)
 	rng, n := rand.New(rand.NewPCG(1, 2)), uint64(1)
 	for run := range 3 {
-		s, err := Open(opts)
+		s, err := openStore(opts)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math"
 	"time"
@@ -13,7 +12,7 @@ import (
 	"kai/node/record"
 )
 
-// Options of Open. Zero fields get the defaults written beside them.
+// Options of Open. The logger and all functions are required. Other zero fields get the defaults written beside them.
 type Options struct {
 	// Dir is the data directory. Needed unless both Disk and Table are given.
 	Dir string
@@ -22,7 +21,7 @@ type Options struct {
 	Disk Disk
 	// Table holds the records; default: Badger in Dir/table. A given Table is not closed by Close.
 	Table Table
-	// Logger gets life cycle and failures; default: nothing.
+	// Logger gets life cycle and failures.
 	Logger *slog.Logger
 
 	// Interval acknowledges writes once they are written, and syncs the log every SyncInterval
@@ -33,11 +32,11 @@ type Options struct {
 	// It has no effect with Interval.
 	MarkAfter time.Duration
 	// BatchBegin is called before the writers of a committed batch are told, BatchEnd after it: the
-	// place to send on what they answered. On the committer's goroutine; they must not block. May be nil.
+	// place to send on what they answered. On the committer's goroutine; they must not block.
 	BatchBegin, BatchEnd func()
-	// Alone tells whether this node has no peers: see pacer. It must not block. Nil: it has.
+	// Alone tells whether this node has no peers: see pacer. It must not block.
 	Alone func() bool
-	// Pace charges bytes of background work to the latency budget, and returns how long to wait. Nil: no budget.
+	// Pace charges bytes of background work to the latency budget, and returns how long to wait.
 	Pace func(bytes int) time.Duration
 	// BootID names this start of the machine (/proc/sys/kernel/random/boot_id). Empty: not known; any
 	// unclean stop then counts as one of the machine.
@@ -98,21 +97,6 @@ type Options struct {
 func (o *Options) fill() error {
 	if o.Dir == "" && (o.Disk == nil || o.Table == nil) {
 		return errors.New("store: Options.Dir is empty")
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
-	}
-	if o.BatchBegin == nil {
-		o.BatchBegin = func() {}
-	}
-	if o.BatchEnd == nil {
-		o.BatchEnd = func() {}
-	}
-	if o.Alone == nil {
-		o.Alone = func() bool { return false }
-	}
-	if o.Pace == nil {
-		o.Pace = func(int) time.Duration { return 0 }
 	}
 	def(&o.SyncInterval, 100*time.Millisecond)
 	def(&o.MaxRecordBytes, 1<<20+record.Overhead)

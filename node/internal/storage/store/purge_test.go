@@ -174,7 +174,7 @@ func TestStopOnAFullDisk(t *testing.T) {
 		opts := small(Options{Disk: disk, Table: memstore.NewTable()})
 		opts.ReserveBytes = 1 << 20
 		opts.MemTableBytes = 64 << 10
-		s, err := Open(opts)
+		s, err := openStore(opts)
 		if err != nil {
 			t.Fatal(err)
 		}

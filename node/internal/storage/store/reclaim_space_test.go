@@ -33,7 +33,7 @@ func newSpaceTest(t *testing.T, keys, pad int) *spaceTest {
 		BlobBytes: 4 << 10, // so that few records fill the table
 		Bases:     basefile.Policy{MinBytes: 1},
 	}
-	if err := c.opts.fill(); err != nil {
+	if err := withHooks(&c.opts).fill(); err != nil {
 		t.Fatal(err)
 	}
 	c.start()

@@ -58,7 +58,7 @@ func (v *salvaged) open() (err error) {
 		o.MaxRecordBytes = 16 << 10
 	}
 	o.Alone = func() bool { return v.alone }
-	if v.Store, err = Open(o); err == nil {
+	if v.Store, err = openStore(o); err == nil {
 		v.WatchDamage(func(ring.Partition, damage.Kind) {})
 	}
 	return err

@@ -26,7 +26,7 @@ func tables(t *testing.T, test func(t *testing.T, table Table, reopen func() Tab
 	})
 	t.Run("badger", func(t *testing.T) {
 		opts := small(Options{Dir: t.TempDir()})
-		if err := opts.fill(); err != nil {
+		if err := withHooks(&opts).fill(); err != nil {
 			t.Fatal(err)
 		}
 		var last Table

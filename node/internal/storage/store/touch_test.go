@@ -147,7 +147,7 @@ func touchWithPowerLosses(t *testing.T) error {
 	table := &steppingTable{Table: memstore.NewTable()}
 	opts := touchOptions(table)
 	opts.OverlayBytes, opts.SegmentBytes = 8<<10, 2<<10
-	s, err := Open(opts)
+	s, err := openStore(opts)
 	if err != nil {
 		return err
 	}

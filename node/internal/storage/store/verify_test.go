@@ -40,7 +40,7 @@ func TestDamagedTableEndsTheVotes(t *testing.T) {
 			t.Fatalf("after verification: %v", err)
 		}
 		stop()
-		if _, err := Open(opts); !errors.Is(err, ErrTableDamaged) {
+		if _, err := openStore(opts); !errors.Is(err, ErrTableDamaged) {
 			t.Fatalf("next start: %v", err)
 		}
 		table.damaged.Store(false) // memory had been at fault
@@ -122,7 +122,7 @@ func TestVerifyHoldsUpRun(t *testing.T) {
 				disk := emptyDisk()
 				v := &slowVerify{memstore.NewTable(), make(chan struct{}, 1), make(chan struct{})}
 				opts := small(Options{Disk: disk, Table: v, VerifyEvery: time.Hour})
-				s, err := Open(opts)
+				s, err := openStore(opts)
 				if err != nil {
 					t.Fatal(err)
 				}

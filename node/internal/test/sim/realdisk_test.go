@@ -12,7 +12,7 @@ import (
 func TestRepairAtAStartIsAFault(t *testing.T) {
 	d := newRealDisk(1, func() time.Duration { return 0 })
 	start := func() error {
-		v, err := d.open(store.Options{}, newMood(Disks{}, 1, time.Now()))
+		v, err := d.open(store.Options{Alone: func() bool { return false }}, newMood(Disks{}, 1, time.Now()))
 		if err != nil {
 			return err
 		}
