@@ -101,26 +101,11 @@ func (s *Store) dissolveLoop(stop <-chan struct{}) {
 		for _, p := range s.bases.takeLittered() {
 			d.paced(func() error { return d.removeMarkers(p) })
 		}
-		d.rest(time.Second) // many scans and batches may signal
+		d.s.sleep(d.stop, time.Second) // many scans and batches may signal
 	}
 }
 
-func (d dissolver) stopped() bool {
-	select {
-	case <-d.stop:
-		return true
-	default:
-		return d.s.aborted() || d.s.failed() != nil
-	}
-}
-
-func (d dissolver) rest(pause time.Duration) {
-	select {
-	case <-time.After(pause):
-	case <-d.s.abort:
-	case <-d.stop:
-	}
-}
+func (d dissolver) stopped() bool { return d.s.halted(d.stop) }
 
 // paced runs work and rests in proportion. Work that fails is tried again after the next signal.
 func (d dissolver) paced(work func() error) {
@@ -133,7 +118,7 @@ func (d dissolver) paced(work func() error) {
 			"check the disk", "error", err)
 	}
 	if took := time.Since(began); took > 100*time.Microsecond {
-		d.rest(dissolveRest * took)
+		d.s.sleep(d.stop, dissolveRest*took)
 	}
 }
 

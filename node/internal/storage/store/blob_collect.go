@@ -86,14 +86,7 @@ func (s *Store) collectLoop(stop <-chan struct{}) {
 	}
 }
 
-func (c *collector) stopped() bool {
-	select {
-	case <-c.stop:
-		return true
-	default:
-		return c.s.aborted() || c.s.failed() != nil
-	}
-}
+func (c *collector) stopped() bool { return c.s.halted(c.stop) }
 
 // noteFreed counts what a write will free once it is applied. A writer that cannot tell may free anything.
 func (s *Store) noteFreed(e *entry, done Completion) {

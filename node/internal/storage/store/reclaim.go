@@ -66,22 +66,7 @@ func (s *Store) reclaimLoop(stop <-chan struct{}) {
 	}
 }
 
-// sleep reports whether the store is still running after d.
-func (k *shrinker) sleep(d time.Duration) bool {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-k.s.abort:
-		case <-k.stop:
-		}
-	}
-	select {
-	case <-k.stop:
-		return false
-	default:
-		return !k.s.aborted() && k.s.failed() == nil
-	}
-}
+func (k *shrinker) sleep(d time.Duration) bool { return k.s.sleep(k.stop, d) }
 
 // relieve compacts a full disk at full speed, because writes are refused meanwhile.
 func (k *shrinker) relieve(removed int64) {

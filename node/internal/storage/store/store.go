@@ -325,6 +325,28 @@ func (s *Store) aborted() bool {
 	}
 }
 
+// halted reports whether background work must end: stop is closed, or the store has been aborted or has failed.
+func (s *Store) halted(stop <-chan struct{}) bool {
+	select {
+	case <-stop:
+		return true
+	default:
+		return s.aborted() || s.failed() != nil
+	}
+}
+
+// sleep pauses background work for d, and reports whether it may go on.
+func (s *Store) sleep(stop <-chan struct{}, d time.Duration) bool {
+	if d > 0 {
+		select {
+		case <-time.After(d):
+		case <-s.abort:
+		case <-stop:
+		}
+	}
+	return !s.halted(stop)
+}
+
 // failed returns the error that ended all commits, or nil.
 func (s *Store) failed() error {
 	if p := s.failure.Load(); p != nil {

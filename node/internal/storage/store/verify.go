@@ -21,18 +21,15 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 	if s.opts.VerifyEvery <= 0 {
 		return
 	}
-	wait := func(d time.Duration) error {
-		select {
-		case <-time.After(d):
-			return s.failed()
-		case <-s.abort:
-		case <-stop:
+	pause := func(took time.Duration) error {
+		if !s.sleep(stop, verifyRest*took) {
+			return errStopping
 		}
-		return errStopping
+		return nil
 	}
-	for first := true; wait(s.untilVerify(first)) == nil; first = false {
+	for first := true; s.sleep(stop, s.untilVerify(first)); first = false {
 		started := time.Now()
-		err := s.checkAll(func(took time.Duration) error { return wait(verifyRest * took) })
+		err := s.checkAll(pause)
 		if err == nil {
 			err = s.removeSetAside()
 		}
