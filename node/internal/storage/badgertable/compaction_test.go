@@ -2,6 +2,7 @@ package badgertable
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -77,11 +78,17 @@ func flip(t *testing.T, name string, at int) {
 	}
 }
 
-// compactDamagedBlock returns an error unless a compaction refuses to replace a file with a damaged block.
+// compactDamagedBlock returns an error unless a compaction refuses to replace a file with a damaged block, which
+// the store does not allow to be set aside.
 func compactDamagedBlock(t *testing.T) error {
 	table, db, want := dueTable(t)
 	name := db.currentFiles().levels[3][0].name
-	flip(t, name, 6000)
+	table.WatchLosses(func(Loss) error { return fmt.Errorf("%w: the block is needed", record.ErrCorrupt) })
+	flipTwo := func() { // a single bit would be corrected
+		flip(t, name, 6000)
+		flip(t, name, 6001)
+	}
+	flipTwo()
 	if err := db.flatten(func(bool) bool { return false }); err == nil {
 		return errors.New("the damaged file was compacted")
 	}
@@ -91,7 +98,7 @@ func compactDamagedBlock(t *testing.T) error {
 	if err := table.Apply([]Row{{Key: []byte("sstate"), Value: []byte("condemned")}}); err != nil {
 		t.Errorf("the store cannot record the damage: %v", err)
 	}
-	flip(t, name, 6000)
+	flipTwo()
 	checkTable(t, table, want)
 	checkAfterKill(t, table, want)
 	return nil

@@ -6,8 +6,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-
-	"kai/node/record"
 )
 
 // Badger itself must accept an emptied block: in a lookup, a scan, a compaction and at the next start.
@@ -32,7 +30,7 @@ func TestDiscardDamage(t *testing.T) {
 			from, to, refused := []byte("r"), []byte("s"), errors.New("refused")
 			table.WatchLosses(func(Loss) error { return refused })
 			err := table.DiscardDamage(from, to)
-			if !errors.Is(err, refused) || !errors.Is(table.Verify(unpaced), record.ErrCorrupt) {
+			if !errors.Is(err, refused) || !errors.Is(table.Verify(unpaced), refused) {
 				t.Fatalf("without consent: %v, and the block must stay as it is", err)
 			}
 			table.WatchLosses(func(l Loss) error {

@@ -111,16 +111,14 @@ func TestCompactionMeetsUnreadableFile(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "SIGBUS") {
 		t.Fatalf("%v: %s", err, out)
 	}
-	write := func(change byte) {
+	write := func(missing int) { // a start cannot salvage a file that is cut
 		for file, b := range whole {
-			b = bytes.Clone(b)
-			b[len(b)/2] ^= change
-			if err := os.WriteFile(file, b, 0o600); err != nil {
+			if err := os.WriteFile(file, b[:len(b)-missing], 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	write(1)
+	write(1000)
 	if lastWords(opts.Dir) == nil { // a start that is killed before it has read the table
 		t.Error("nobody was blamed")
 	}

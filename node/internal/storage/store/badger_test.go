@@ -1,7 +1,9 @@
 package store
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,7 +11,8 @@ import (
 	"kai/node/internal/test/testwait"
 )
 
-// Nothing reads the damaged block but a compaction, which must neither copy nor drop it.
+// Nothing reads the damaged block but a compaction, which must neither copy nor drop it, because it holds a named
+// value.
 func TestDamageThatACompactionMeetsEndsTheVote(t *testing.T) {
 	opts := small(Options{Dir: t.TempDir()})
 	opts.MemTableBytes = 128 << 10
@@ -26,13 +29,20 @@ func TestDamageThatACompactionMeetsEndsTheVote(t *testing.T) {
 			})
 		}
 	}
+	const promise = "what no replica can return"
+	meta(t, s, "fence", promise)
 	fill(2)
 	testwait.Until(t, "a file is flushed", func() bool { return s.Levels()[0].Tables > 0 })
 	f, err := os.OpenFile(filepath.Join(opts.Dir, "table", "000001.sst"), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteAt([]byte("damage"), 40_000); errors.Join(err, f.Close()) != nil {
+	content, err := io.ReadAll(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteAt([]byte("damage"), int64(bytes.Index(content, []byte(promise))))
+	if err = errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
 	// Level 0 is due at 12 tables and full at 15. With more rows, a flush could wait for room, and Close would fail.

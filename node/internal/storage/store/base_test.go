@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -59,7 +58,7 @@ func TestSmallPartitionGetsNoBaseFile(t *testing.T) {
 	}
 }
 
-func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
+func TestDamagedBaseFileMarksItsPartition(t *testing.T) {
 	for name, damage := range map[string]func(name string) error{
 		"removed": os.Remove,
 		"flipped": func(name string) error {
@@ -74,6 +73,7 @@ func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
 			opts := withBases(Options{Dir: t.TempDir()})
 			opts.VerifyEvery = 20 * time.Millisecond
 			s, stop := running(t, opts)
+			watchDamage(s)
 			if err := attach(s, allKeys(1)); err != nil {
 				t.Fatal(err)
 			}
@@ -83,10 +83,13 @@ func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
 			if _, err := listed(s); !errors.Is(err, record.ErrCorrupt) {
 				t.Errorf("a scan returns %v", err)
 			}
-			<-s.Failed()
+			if !s.HasLost(basePartition) || s.Failure() != nil {
+				t.Errorf("the partition is not marked, or the store has failed: %v", s.Failure())
+			}
 			stop()
-			if _, err := openStore(opts); !errors.Is(err, ErrTableDamaged) || !strings.Contains(err.Error(), "base file") {
-				t.Errorf("the next start returns %v", err)
+			opts.VerifyEvery = 0
+			if s, _ = running(t, opts); watchDamage(s).Load() == 0 {
+				t.Error("the next start reports no damage")
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -198,13 +199,14 @@ func TestBlobDamageIsFound(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		damage         func(name string, content []byte) error
-		refused        bool
 		corruptRecords int
 	}{
-		"value":     {damage: flip(500), corruptRecords: 1},
-		"framing":   {damage: flip(5)},
-		"removed":   {damage: func(name string, _ []byte) error { return os.Remove(name) }, refused: true},
-		"truncated": {damage: func(name string, _ []byte) error { return os.Truncate(name, 100) }, refused: true},
+		"value":   {damage: flip(500), corruptRecords: 1},
+		"framing": {damage: flip(5)},
+		"removed": {damage: func(name string, _ []byte) error { return os.Remove(name) }, corruptRecords: 20},
+		"truncated": {
+			damage: func(name string, _ []byte) error { return os.Truncate(name, 100) }, corruptRecords: 20,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := copyDir(t, original)
@@ -216,10 +218,8 @@ func TestBlobDamageIsFound(t *testing.T) {
 			opts := blobOptions(dir)
 			opts.VerifyEvery = time.Millisecond
 			s, err := openStore(opts)
-			if c.refused != errors.Is(err, ErrTableDamaged) || !c.refused && err != nil {
+			if err != nil {
 				t.Fatal(err)
-			} else if c.refused {
-				return
 			}
 			corrupt := 0
 			for i := range 20 {
@@ -234,18 +234,20 @@ func TestBlobDamageIsFound(t *testing.T) {
 			if corrupt != c.corruptRecords {
 				t.Errorf("%d records are corrupt", corrupt)
 			}
-			stop := begun(t, s)
-			testwait.Until(t, "the daily check fails", func() bool { return errors.Is(s.Failure(), record.ErrCorrupt) })
-			stop()
-			if _, err := openStore(opts); !errors.Is(err, ErrTableDamaged) {
-				t.Errorf("the next start: %v", err)
+			reports := watchDamage(s)
+			begun(t, s)
+			testwait.Until(t, "the records are reported, or the file is replaced", func() bool {
+				return corrupt > 0 && reports.Load() > 0 || corrupt == 0 && !slices.Contains(blobNames(t, dir), file)
+			})
+			if err := s.Failure(); err != nil {
+				t.Errorf("the store has failed: %v", err)
 			}
 		})
 	}
 }
 
-// The collector cannot list the entries after a damaged one, so it must keep the file.
-func TestDamagedBlobFileIsNotCollected(t *testing.T) {
+// The collector cannot list the entries after a damaged one, so it must find them in the table.
+func TestCollectorKeepsRecordsBehindADamagedEntry(t *testing.T) {
 	bubble(t, withBlobs, func(t *testing.T, s *Store, disk *memstore.Disk, _ *memstore.Table) {
 		putLarge(t, s, 20, 1)
 		flushed(t, s)
@@ -254,7 +256,7 @@ func TestDamagedBlobFileIsNotCollected(t *testing.T) {
 		}
 		putLarge(t, s, 18, 2)
 		time.Sleep(3 * collectIdle)
-		if s.Stats().Corrupt == 0 || got(t, s, numberedKey(19)) != 1 {
+		if s.blobs.file(1) != nil || got(t, s, numberedKey(18)) != 1 || got(t, s, numberedKey(19)) != 1 {
 			t.Error("the collector did not come to the file, or lost a record")
 		}
 	})

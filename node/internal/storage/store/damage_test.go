@@ -179,6 +179,12 @@ func TestTableThatCannotBeOpened(t *testing.T) {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
+		if name == "KEYREGISTRY" { // it holds nothing, and is made again
+			if s, _ := running(t, small(Options{Dir: bad})); got(t, s, "key") != 40 {
+				t.Errorf("%s: the record is lost", name)
+			}
+			continue
+		}
 		if _, err := openStore(small(Options{Dir: bad})); err == nil || !strings.Contains(err.Error(), whatToDo) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -404,7 +404,8 @@ func TestDamagedTableFile(t *testing.T) {
 		if err := os.WriteFile(files[0], bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if !intact(t, opts.Dir) {
+		sound := intact(t, opts.Dir)
+		if now, err := os.ReadFile(files[0]); !sound || err == nil && bytes.Equal(now, whole) { // the bit was corrected
 			noticed++
 		}
 	}

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"kai/node/internal/base/ring"
+	"kai/node/internal/storage/damage"
 	"kai/node/internal/test/memstore"
 	"kai/node/record"
 )
@@ -109,6 +111,13 @@ func withHooks(o *Options) *Options {
 }
 
 func openStore(o Options) (*Store, error) { return Open(*withHooks(&o)) }
+
+// watchDamage takes on the repair of s as a node does, and counts the reports.
+func watchDamage(s *Store) *atomic.Int64 {
+	reports := new(atomic.Int64)
+	s.WatchDamage(func(ring.Partition, damage.Kind) { reports.Add(1) })
+	return reports
+}
 
 // running opens a store and runs it; stop ends it cleanly, and is called at the end of the test.
 func running(t testing.TB, opts Options) (s *Store, stop func()) {

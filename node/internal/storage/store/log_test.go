@@ -55,8 +55,10 @@ func freshState(t *testing.T) *memstore.Table {
 	return table
 }
 
+var errMarked = errors.New("a record is missing, and its partition is marked")
+
 // recovered opens a crashed disk and returns how many of keys are there. They must be the first
-// ones, and right.
+// ones, and right. A missing one counts if its partition is marked as damaged.
 func recovered(t *testing.T, disk *memstore.Disk, keys []string) (int, error) {
 	t.Helper()
 	s, err := openStore(logOptions(disk, freshState(t)))
@@ -64,8 +66,12 @@ func recovered(t *testing.T, disk *memstore.Disk, keys []string) (int, error) {
 		return 0, err
 	}
 	defer s.Close()
-	have := 0
+	have, lost := 0, false
 	for i, key := range keys {
+		if p, _ := place([]byte(key)); s.HasLost(p) && got(t, s, key) == 0 {
+			have, lost = have+1, true
+			continue
+		}
 		switch got(t, s, key) {
 		case uint64(i + 1):
 			if have != i {
@@ -79,6 +85,9 @@ func recovered(t *testing.T, disk *memstore.Disk, keys []string) (int, error) {
 	}
 	if have > 0 && got(t, s, "ghost") != 0 {
 		t.Fatal("purged before them, but there")
+	}
+	if lost {
+		return have, errMarked
 	}
 	return have, nil
 }
@@ -110,7 +119,7 @@ func TestLogCutAnywhere(t *testing.T) {
 }
 
 // One flipped bit anywhere is noticed, or it is in the last batch and cuts that off, or it does not
-// matter. Never is there wrong data, nor a hole.
+// matter. Never is there wrong data, nor a hole in a partition that is not marked.
 func TestLogBitFlips(t *testing.T) {
 	disk, keys := logImage(t, 14, func(i int) int { return i * 40 })
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -123,7 +132,7 @@ func TestLogBitFlips(t *testing.T) {
 			}
 			have, err := recovered(t, bad, keys)
 			switch {
-			case errors.Is(err, ErrLogCorrupt):
+			case errors.Is(err, ErrLogCorrupt), errors.Is(err, errMarked):
 				refused++
 			case err != nil:
 				t.Fatalf("%s at %d: %v", name, at, err)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,8 +22,8 @@ func TestDamageToTheLastWriteIsNoticed(t *testing.T) {
 			if err := crashed.Corrupt(segmentName(1), flip); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := recovered(t, crashed, []string{key}); !errors.Is(err, ErrLogCorrupt) {
-				t.Errorf("an acknowledged write is gone, and the start says: %v", err)
+			if have, err := recovered(t, crashed, []string{key}); have != 1 || err != nil {
+				t.Errorf("the start has not corrected an acknowledged write: %v", err)
 			}
 			time.Sleep(time.Minute)
 			if n := s.Stats().Batches; n != 2*int64(round+1) {
