@@ -33,7 +33,7 @@ func announce(t *testing.T, b *Bucket, begin Begin) {
 
 func writeUnsigned(t *testing.T, b *Bucket, key string, v any) {
 	t.Helper()
-	content, err := seal(v)
+	content, err := encodeDocument(v)
 	check(t, err)
 	check(t, put(t.Context(), b, key, content, false))
 }

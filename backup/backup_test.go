@@ -829,7 +829,7 @@ func TestPin(t *testing.T) {
 		}
 		dying, die := context.WithCancel(t.Context())
 		dead := pin{Format: Format, Snapshot: "s0", Cut: all[0].Cut, Expires: time.Now().Add(pinLife)}
-		content, err := seal(dead)
+		content, err := encodeDocument(dead)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -873,7 +873,7 @@ func TestCutOfAClockThatIsAhead(t *testing.T) {
 	// It died before it had set the cut right; or another node was quick to read it.
 	f.age = 0
 	ahead := Begin{Format: Format, Cluster: "c", Snapshot: "two", Partitions: testPartitions, Leaves: testLeaves, Cut: time.Now().Add(time.Hour), Expires: time.Now().Add(2 * time.Hour)}
-	content, err := seal(ahead)
+	content, err := encodeDocument(ahead)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -907,7 +907,9 @@ func TestPinOfAClockThatIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, b := newFaultBucket(1)
 		m := take(t, b, "one", newHeld(50, 100)).Manifest
-		content, err := seal(pin{Format: Format, Snapshot: "one", Cut: m.Cut, Expires: time.Now().Add(pinLife - 3*time.Hour)})
+		content, err := encodeDocument(pin{
+			Format: Format, Snapshot: "one", Cut: m.Cut, Expires: time.Now().Add(pinLife - 3*time.Hour),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -110,27 +110,27 @@ func (k *Key) ID() string {
 	return k.id
 }
 
-// sealedMagic begins an encrypted frame; no frame of zstd begins so. The nonce and what is encrypted follow.
-var sealedMagic = []byte("KaX1")
+// encryptedMagic begins an encrypted frame; no frame of zstd begins so. The nonce and what is encrypted follow.
+var encryptedMagic = []byte("KaX1")
 
-// sealedHead is the length of sealedMagic and the nonce.
-const sealedHead = 4 + chacha20poly1305.NonceSizeX
+// encryptedHead is the length of encryptedMagic and the nonce.
+const encryptedHead = 4 + chacha20poly1305.NonceSizeX
 
 // encrypt appends frame, encrypted, to dst.
 func (k *Key) encrypt(dst, frame []byte) []byte {
 	nonce := make([]byte, chacha20poly1305.NonceSizeX)
 	_, _ = rand.Read(nonce) // it never fails
-	dst = append(append(dst, sealedMagic...), nonce...)
+	dst = append(append(dst, encryptedMagic...), nonce...)
 	return k.aead.Seal(dst, nonce, frame, nil)
 }
 
 // decrypt returns what stored holds. Only a nil key accepts plaintext.
 func (k *Key) decrypt(stored []byte) ([]byte, error) {
-	rest, sealed := bytes.CutPrefix(stored, sealedMagic)
-	if !sealed && k != nil {
+	rest, encrypted := bytes.CutPrefix(stored, encryptedMagic)
+	if !encrypted && k != nil {
 		return nil, fmt.Errorf("%w or forged: plaintext in an encrypted snapshot", ErrDamaged)
 	}
-	if !sealed {
+	if !encrypted {
 		return stored, nil
 	}
 	if k == nil {
@@ -155,7 +155,7 @@ func (k *Key) decryptPart(part, nonce []byte, offset int64) ([]byte, error) {
 		return part, nil
 	case k == nil:
 		return nil, fmt.Errorf("%w needed: set KAI_BACKUP_KEY", ErrKey)
-	case len(nonce) != chacha20.NonceSizeX || offset < sealedHead:
+	case len(nonce) != chacha20.NonceSizeX || offset < encryptedHead:
 		return nil, fmt.Errorf("%w or forged: plaintext in an encrypted snapshot", ErrDamaged)
 	}
 	stream, err := chacha20.NewUnauthenticatedCipher(k.raw[:], nonce)
@@ -163,7 +163,7 @@ func (k *Key) decryptPart(part, nonce []byte, offset int64) ([]byte, error) {
 		return nil, err
 	}
 	const streamBlock = 64
-	offset -= sealedHead
+	offset -= encryptedHead
 	stream.SetCounter(1 + uint32(offset/streamBlock)) // the first block is the tag's key (RFC 8439, section 2.8)
 	plain := append(make([]byte, offset%streamBlock, streamBlock+len(part)), part...)
 	stream.XORKeyStream(plain, plain)

@@ -14,7 +14,7 @@ func document(ctx context.Context, b *Bucket, key string, v any) error {
 	if err != nil {
 		return err
 	}
-	if err := unseal(content, v); err != nil {
+	if err := decodeDocument(content, v); err != nil {
 		return fmt.Errorf("backup: %s: %w", key, err)
 	}
 	return nil
@@ -43,7 +43,7 @@ func ReadOptional(ctx context.Context, b *Bucket, key string) ([]byte, error) {
 
 // putDocument encodes and writes one of the JSON objects. See put for fresh.
 func putDocument(ctx context.Context, b *Bucket, key string, v any, fresh bool) error {
-	content, err := seal(v)
+	content, err := encodeDocument(v)
 	if err != nil {
 		return err
 	}

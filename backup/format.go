@@ -195,8 +195,8 @@ func (m *Manifest) Packs() map[PackID]int64 {
 // plainSize is up to what size documents can be read without tools; larger ones are compressed with zstd.
 const plainSize = 4 << 10
 
-// seal encodes v as a document: JSON, and a line with its checksum.
-func seal(v any) ([]byte, error) {
+// encodeDocument encodes v as a document: JSON, and a line with its checksum.
+func encodeDocument(v any) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return nil, err
@@ -223,8 +223,8 @@ var zip = func() *zstd.Encoder {
 // zipMagic begins what zstd has compressed.
 var zipMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
 
-// unseal decodes a document.
-func unseal(b []byte, v any) error {
+// decodeDocument decodes a document.
+func decodeDocument(b []byte, v any) error {
 	if bytes.HasPrefix(b, zipMagic) {
 		var err error
 		if b, err = unzip.DecodeAll(b, nil); err != nil {

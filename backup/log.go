@@ -14,7 +14,7 @@ import (
 
 // The log holds the records that changed between snapshots. Its objects are written once:
 //
-//	log/<cluster>/<hour>/<Unix nanoseconds>-<node>    header length 4 | sealed header | sealed frames
+//	log/<cluster>/<hour>/<Unix nanoseconds>-<node>    header length 4 | wrapped header | wrapped frames
 const (
 	logDir    = "log/"
 	logHour   = "2006010215"
@@ -143,16 +143,16 @@ func (l *LogBuilder) Put(
 func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeader) (size int64, err error) {
 	var frames []byte
 	for i, raw := range l.raw {
-		sealed := b.SealObject(frameName(name, i), raw)
-		l.frames[i].Raw, l.frames[i].Length = int64(len(raw)), int64(len(sealed))
-		frames = append(frames, sealed...)
+		wrapped := b.WrapObject(frameName(name, i), raw)
+		l.frames[i].Raw, l.frames[i].Length = int64(len(raw)), int64(len(wrapped))
+		frames = append(frames, wrapped...)
 	}
 	h.Format, h.Frames = logFormat, l.frames
 	header, err := json.Marshal(h)
 	if err != nil {
 		return 0, err
 	}
-	header = b.SealObject(name, header)
+	header = b.WrapObject(name, header)
 	content := append(append(binary.LittleEndian.AppendUint32(nil, uint32(len(header))), header...), frames...)
 	if err := b.Up.wait(ctx, int64(len(content))); err != nil {
 		return 0, err

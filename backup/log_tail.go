@@ -27,7 +27,7 @@ const formatCompacted = formatTail + 1
 // stands wherever that of a snapshot does for what a generation ends or begins with. It is written once, and removed
 // with its base:
 //
-//	snapshots/<base>/tails/<id>    a sealed object
+//	snapshots/<base>/tails/<id>    a wrapped object
 type Tail struct {
 	Format int `json:"format"`
 	// Cluster took the base. Cut is when the last generation stopped.
@@ -101,7 +101,7 @@ func putTail(ctx context.Context, b *Bucket, name string, t Tail) error {
 	if err != nil {
 		return err
 	}
-	return put(ctx, b, snapshotsDir+name, b.SealObject(snapshotsDir+name, raw), false)
+	return put(ctx, b, snapshotsDir+name, b.WrapObject(snapshotsDir+name, raw), false)
 }
 
 // CompactedName returns the name of a shorter tail that reads like the named one. It depends on the key that b writes

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// objectMagic starts a sealed object. The last byte is the version of the envelope.
+// objectMagic starts a wrapped object. The last byte is the version of the envelope.
 var objectMagic = []byte("KaO1")
 
-// AppendRecord appends a record in the encoding that frames and sealed objects share.
+// AppendRecord appends a record in the encoding that frames and wrapped objects share.
 func AppendRecord(dst, key, value []byte) []byte {
 	dst = append(binary.AppendUvarint(dst, uint64(len(key))), key...)
 	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
@@ -26,11 +26,11 @@ func NextRecord(b []byte) (key, value, rest []byte, ok bool) {
 	return key, value, c.b, !c.bad
 }
 
-// SealObject compresses raw for storage as the object called name. With a key, it also encrypts it and binds it to
+// WrapObject compresses raw for storage as the object called name. With a key, it also encrypts it and binds it to
 // that name, so the object needs no separate signature.
 //
 //	"KaO1" | key ID length 1 | key ID | [nonce 24] | zstd data, encrypted if there is a key | checksum 16
-func (b *Bucket) SealObject(name string, raw []byte) []byte {
+func (b *Bucket) WrapObject(name string, raw []byte) []byte {
 	id := b.Key.ID()
 	stored := append(append(bytes.Clone(objectMagic), byte(len(id))), id...)
 	if b.Key == nil {
@@ -47,7 +47,7 @@ func (b *Bucket) SealObject(name string, raw []byte) []byte {
 // objectContext is never empty, unlike the additional data of a frame, so neither can pass for the other.
 func objectContext(name string) []byte { return append(bytes.Clone(objectMagic), name...) }
 
-// CheckObject verifies the checksum of a sealed object and returns the ID of its key. It needs no key.
+// CheckObject verifies the checksum of a wrapped object and returns the ID of its key. It needs no key.
 func CheckObject(name string, stored []byte) (keyID string, err error) {
 	keyID, _, err = splitObject(name, stored)
 	return keyID, err
@@ -69,7 +69,7 @@ func splitObject(name string, stored []byte) (keyID string, body []byte, err err
 	return keyID, c.b, nil
 }
 
-// OpenObject reverses SealObject with any key of the ring. Its errors wrap ErrDamaged, ErrKey or
+// OpenObject reverses WrapObject with any key of the ring. Its errors wrap ErrDamaged, ErrKey or
 // ErrUnauthenticated, except for an object of a later release.
 func (b *Bucket) OpenObject(name string, stored []byte) ([]byte, error) {
 	id, body, err := splitObject(name, stored)

@@ -19,7 +19,7 @@ func ringOf(t *testing.T, seeds ...byte) *Key {
 	return k
 }
 
-func TestSealedObjects(t *testing.T) {
+func TestWrappedObjects(t *testing.T) {
 	raw := AppendRecord(nil, []byte("key"), bytes.Repeat([]byte("secret"), 100))
 	plain, old := &Bucket{}, &Bucket{Key: ringOf(t, 1)}
 	for name, c := range map[string]struct {
@@ -36,7 +36,7 @@ func TestSealedObjects(t *testing.T) {
 		"plaintext":         {plain, old, "a", ErrUnauthenticated},
 		"allowed plaintext": {plain, &Bucket{Key: old.Key, AllowUnauthenticated: true}, "a", nil},
 	} {
-		stored := c.writer.SealObject("a", raw)
+		stored := c.writer.WrapObject("a", raw)
 		got, err := c.reader.OpenObject(c.as, stored)
 		if !errors.Is(err, c.want) || err == nil && !bytes.Equal(got, raw) {
 			t.Errorf("%s: %d bytes, %v; want %v", name, len(got), err, c.want)

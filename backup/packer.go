@@ -140,7 +140,7 @@ func (w *packer) encode(ctx context.Context, j *encodeJob) {
 	var shift int64 // by which encryption moves the blocks
 	if key := w.bucket.Key; key != nil {
 		j.frame = key.encrypt(nil, j.frame)
-		nonce, shift = j.frame[len(sealedMagic):sealedHead], sealedHead
+		nonce, shift = j.frame[len(encryptedMagic):encryptedHead], encryptedHead
 	}
 	j.sum = sumOf(j.frame)
 	for i := range blocks {

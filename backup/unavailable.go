@@ -61,7 +61,7 @@ func RequestSalvage(ctx context.Context, b *Bucket, snapshot string, accepted []
 		return err
 	}
 	key := salvageDir(snapshot) + strconv.FormatInt(time.Now().UnixNano(), 10)
-	return put(ctx, b.Unlimited(), key, b.SealObject(key, raw), false)
+	return put(ctx, b.Unlimited(), key, b.WrapObject(key, raw), false)
 }
 
 // SalvageRequests returns the partitions that any RequestSalvage has accepted, and the number of requests. It ignores

@@ -30,7 +30,7 @@ import (
 	"kai/node/internal/ops/health"
 	"kai/node/internal/ops/observe"
 	"kai/node/internal/ops/web"
-	"kai/node/internal/storage/handover"
+	"kai/node/internal/storage/checkpoint"
 	"kai/node/internal/storage/store"
 )
 
@@ -56,7 +56,7 @@ type node struct {
 	wrongTokens atomic.Uint64 // on the admin port
 
 	store      *store.Store
-	handover   *handover.Dir
+	checkpoint *checkpoint.Dir
 	disk       *datadir.Disk
 	bucket     *archive.Bucket // nil without KAI_BACKUP_URL
 	membership *membership.Membership
@@ -173,7 +173,7 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 		Config: n.cfg, Budget: n.budget, Identity: n.id, Version: n.opts.Version, Logger: n.log,
 		Store: n.store, Usage: n.disk.Usage, Links: member.Links{Trust: n.trust}, Wall: time.Now, Cloud: n.cloud,
 		ClientSecurity: clientSecurity, Flights: n.tracer.Recorder(), Served: n.tracer.Served,
-		Ready: n.opts.Ready, FreeSetAside: n.freeSetAside, Scratch: n.scratch, Handover: n.handover,
+		Ready: n.opts.Ready, FreeSetAside: n.freeSetAside, Scratch: n.scratch, Checkpoint: n.checkpoint,
 		Audit:  n.auditErasure,
 		Stats:  func(emit func(name, value string)) { n.metrics.Stats(emit) },
 		Opened: func(d *member.DataPath) { n.attachMetrics(d); n.attachMonitor(d) },

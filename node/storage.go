@@ -16,7 +16,7 @@ import (
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
-	"kai/node/internal/storage/handover"
+	"kai/node/internal/storage/checkpoint"
 	"kai/node/internal/storage/store"
 )
 
@@ -43,7 +43,7 @@ func (n *node) openStore() (err error) {
 	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	o := n.StoreOptions(cfg, n.budget)
 	o.Dir, o.BootID, o.Logger = cfg.DataDir, strings.TrimSpace(string(bootID)), n.log
-	n.handover = handover.OpenDir(cfg.DataDir)
+	n.checkpoint = checkpoint.OpenDir(cfg.DataDir)
 	n.store, err = store.Open(o)
 	if err == nil {
 		n.disk = datadir.NewDisk(cfg.DataDir, n.store)

@@ -23,11 +23,11 @@ func (m *Member) wireChanges(d *DataPath, o *replica.Options) {
 	o.ChangeIndexBytes -= int(logMemory)
 	o.Changes = changelog.New(tuned(m, changelog.Options{
 		Partitions: o.Partitions, MemoryBytes: logMemory, Logger: m.log, Now: m.clocks.Cluster,
-		Create: func(start int64) (changelog.File, error) { return d.changeFiles.wrap(m.o.Handover.Create, start) },
+		Create: func(start int64) (changelog.File, error) { return d.changeFiles.wrap(m.o.Checkpoint.Create, start) },
 		Since:  d.horizon.Covered,
 		// A log of half the data costs a snapshot about as much as a comparison of all records.
 		DiskBytes: func(size int64) int64 { return min(max(m.dataBytes()/2, changeLogDisk), m.room()/4+size/4) },
 	}))
-	d.changes, d.changeFiles.Files = o.Changes, m.o.Handover
+	d.changes, d.changeFiles.Files = o.Changes, m.o.Checkpoint
 	d.add("change log", o.Changes.Run)
 }

@@ -37,7 +37,7 @@ import (
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/replication/quorum"
 	"kai/node/internal/replication/replica"
-	"kai/node/internal/storage/handover"
+	"kai/node/internal/storage/checkpoint"
 	"kai/node/internal/wire/arrival"
 	"kai/node/internal/wire/flight"
 	"kai/node/internal/wire/message"
@@ -85,8 +85,8 @@ type Options struct {
 	FreeSetAside func(needed func() bool)
 	// Scratch creates a temporary file on the disk of Usage.
 	Scratch func() (bootstrap.Scratch, error)
-	// Handover keeps files from one run to the next, on that disk too. A member with a bucket needs it.
-	Handover handover.Files
+	// Checkpoint keeps files from one run to the next, on that disk too. A member with a bucket needs it.
+	Checkpoint checkpoint.Files
 	// Tune receives a pointer to the options of each component before it is built, and to each Task before it starts.
 	// The simulators use it to change intervals and to replace dependencies.
 	Tune func(options any)

@@ -13,10 +13,10 @@ import (
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/cluster/membership"
-	"kai/node/internal/storage/handover"
+	"kai/node/internal/storage/checkpoint"
 )
 
-// A start that cannot read its bucket relies on two notes of earlier runs. They lie among the handover files, which
+// A start that cannot read its bucket relies on two notes of earlier runs. They lie among the checkpoint files, which
 // cost the commit log nothing, and which earlier releases remove.
 const (
 	// servedNote holds the time at which the node was last serving.
@@ -29,7 +29,7 @@ const (
 )
 
 // readNote reports whether there is a valid note of that name.
-func readNote(files handover.Files, name string, v any) bool {
+func readNote(files checkpoint.Files, name string, v any) bool {
 	if files == nil {
 		return false
 	}
@@ -41,7 +41,7 @@ func readNote(files handover.Files, name string, v any) bool {
 	return json.NewDecoder(io.NewSectionReader(f, 0, maxNoteBytes)).Decode(v) == nil
 }
 
-func writeNote(files handover.Files, name string, v any, durable bool) error {
+func writeNote(files checkpoint.Files, name string, v any, durable bool) error {
 	content, err := json.Marshal(v)
 	if err != nil || files == nil {
 		return err
@@ -64,7 +64,7 @@ func (m *Member) noteServing(ctx context.Context) error {
 		if writing.CompareAndSwap(false, true) {
 			go func() {
 				defer writing.Store(false)
-				_ = writeNote(m.o.Handover, servedNote, m.o.Wall(), false)
+				_ = writeNote(m.o.Checkpoint, servedNote, m.o.Wall(), false)
 			}()
 		}
 	}
@@ -74,7 +74,7 @@ func (m *Member) noteServing(ctx context.Context) error {
 // servedLately reports whether the node has been away for less than kai backup seal --lost waits for survivors.
 func (m *Member) servedLately() bool {
 	var last time.Time
-	if !readNote(m.o.Handover, servedNote, &last) {
+	if !readNote(m.o.Checkpoint, servedNote, &last) {
 		return false
 	}
 	away := m.o.Wall().Sub(last)
@@ -92,17 +92,17 @@ type sighting struct {
 // back, so that is the directory below a missing mount, in which the node would start an empty cluster.
 type rememberingRegistry struct {
 	generation.Registry
-	files handover.Files
+	files checkpoint.Files
 	seen  *sighting // only Ground uses it, and is not called concurrently
 }
 
 func newRememberingRegistry(r generation.Registry, o Options) rememberingRegistry {
 	var stored sighting
 	seen := sighting{URL: o.Config.PublicBackupURL(), Cluster: r.Name}
-	if readNote(o.Handover, seenNote, &stored) && stored.URL == seen.URL && stored.Cluster == seen.Cluster {
+	if readNote(o.Checkpoint, seenNote, &stored) && stored.URL == seen.URL && stored.Cluster == seen.Cluster {
 		seen = stored
 	}
-	return rememberingRegistry{r, o.Handover, &seen}
+	return rememberingRegistry{r, o.Checkpoint, &seen}
 }
 
 // Ground implements membership.Registry.

@@ -155,7 +155,7 @@ func (c *contents) list(prefix string, delimited bool) string {
 func snapshotObject(key string) string {
 	name := strings.TrimPrefix(key, "snapshots/")
 	if backup.IsTail(name) {
-		return string(new(backup.Bucket).SealObject(key, []byte("{}")))
+		return string(new(backup.Bucket).WrapObject(key, []byte("{}")))
 	}
 	m := backup.Manifest{Entries: make([]backup.Entry, 1)}
 	m.Format, m.Snapshot, m.Partitions = backup.Format, strings.TrimSuffix(name, "/MANIFEST"), 1

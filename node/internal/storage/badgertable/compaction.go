@@ -27,14 +27,14 @@ const (
 // compactions has what the running compactions have announced to the logger.
 type compactions struct {
 	mu sync.Mutex
-	// tallies are by the goroutine of the compaction. That starts the subcompactions, which make the announcements,
+	// totals are by the goroutine of the compaction. That starts the subcompactions, which make the announcements,
 	// and later proposes the change. Nothing else connects the two.
-	tallies map[string]tally
-	failed  int // since the last success
+	totals map[string]compactionTotals
+	failed int // since the last success
 }
 
-// tally is the number of files that a compaction has built, and of the rows that it has read.
-type tally struct{ files, rows uint64 }
+// compactionTotals is the number of files that a compaction has built, and of the rows that it has read.
+type compactionTotals struct{ files, rows uint64 }
 
 // goroutines returns the numbers of the calling goroutine and of the one that started it.
 func goroutines() (own, parent string) {
@@ -52,17 +52,17 @@ func (c *compactions) announce(kept, skipped uint64) {
 	_, compaction := goroutines()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t := c.tallies[compaction]
-	c.tallies[compaction] = tally{files: t.files + min(kept, 1), rows: t.rows + kept + skipped}
+	t := c.totals[compaction]
+	c.totals[compaction] = compactionTotals{files: t.files + min(kept, 1), rows: t.rows + kept + skipped}
 }
 
-// take returns and forgets the tally of the calling compaction.
-func (c *compactions) take() tally {
+// take returns and forgets the totals of the calling compaction.
+func (c *compactions) take() compactionTotals {
 	compaction, _ := goroutines()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer delete(c.tallies, compaction)
-	return c.tallies[compaction]
+	defer delete(c.totals, compaction)
+	return c.totals[compaction]
 }
 
 // ended notes the result of a compaction, and returns how many have failed in a row.

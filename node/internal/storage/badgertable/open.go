@@ -76,7 +76,7 @@ func start(o Options, bo badger.Options) (*Table, error) {
 	}
 	o.salvager = cmp.Or(o.salvager, &salvager{log: o.Logger})
 	db := &database{dir: bo.Dir, opts: &o, turns: newFileTurns(bo.Dir), refused: make(chan error, 1)}
-	db.compactions.tallies = map[string]tally{}
+	db.compactions.totals = map[string]compactionTotals{}
 	db.manifest = &manifest{db: db, diverted: make(chan struct{})}
 	list, err := readManifest(db.dir, bo)
 	if errors.Is(err, fs.ErrNotExist) {

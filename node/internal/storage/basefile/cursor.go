@@ -9,12 +9,12 @@ const maxReadAhead = 256 << 10
 type Cursor struct {
 	runs    []*runCursor // that have a record left
 	current *runCursor
-	// tallies is kept if the cursor began with the first key.
-	tallies map[*File]*tally
+	// counts is kept if the cursor began with the first key.
+	counts map[*File]*byteCount
 }
 
-// tally counts the bytes of a file that a cursor has passed.
-type tally struct{ all, superseded int64 }
+// byteCount counts the bytes of a file that a cursor has passed.
+type byteCount struct{ all, superseded int64 }
 
 type runCursor struct {
 	files        []*File // the first is being read
@@ -23,7 +23,7 @@ type runCursor struct {
 	number, next int // of block in its file; of the next entry in block
 	ahead, most  int
 	key, enc     []byte
-	tally        *tally
+	count        *byteCount
 }
 
 // Seek returns a cursor at the first record whose key is greater than after.
@@ -33,7 +33,7 @@ func (s *Set) Seek(after []byte) (*Cursor, error) {
 		return c, nil
 	}
 	if len(after) == 0 {
-		c.tallies = map[*File]*tally{}
+		c.counts = map[*File]*byteCount{}
 	}
 	least := append(bytes.Clone(after), 0)
 	for _, run := range s.runs {
@@ -71,14 +71,14 @@ func (c *Cursor) Record() (key, enc []byte, f *File) {
 // updates File.Garbage from that.
 func (c *Cursor) Next(superseded bool) error {
 	r := c.current
-	if c.tallies != nil {
-		if r.tally == nil {
-			r.tally = &tally{}
-			c.tallies[r.files[0]] = r.tally
+	if c.counts != nil {
+		if r.count == nil {
+			r.count = &byteCount{}
+			c.counts[r.files[0]] = r.count
 		}
 		n := int64(len(r.key) + len(r.enc))
-		if r.tally.all += n; superseded {
-			r.tally.superseded += n
+		if r.count.all += n; superseded {
+			r.count.superseded += n
 		}
 	}
 	ok, err := r.advance()
@@ -89,7 +89,7 @@ func (c *Cursor) Next(superseded bool) error {
 		c.drop(r)
 	}
 	if c.choose(); c.current == nil {
-		for f, t := range c.tallies {
+		for f, t := range c.counts {
 			f.garbage.Store(int32(1e6 * t.superseded / t.all))
 		}
 	}
@@ -125,7 +125,7 @@ func (r *runCursor) load() (err error) {
 func (r *runCursor) advance() (bool, error) {
 	if r.next == r.block.Len() {
 		if r.number++; r.number == r.files[0].blocks {
-			if r.files, r.number, r.tally = r.files[1:], 0, nil; len(r.files) == 0 {
+			if r.files, r.number, r.count = r.files[1:], 0, nil; len(r.files) == 0 {
 				return false, nil
 			}
 		}

@@ -63,7 +63,7 @@ func (e *encoder) endBlock() {
 		return
 	}
 	e.data = binary.BigEndian.AppendUint32(append(e.data, e.offsets...), uint32(len(e.offsets)/4))
-	e.seal(e.data[e.start:])
+	e.appendChecksum(e.data[e.start:])
 	key := e.index.CreateByteVector(e.first)
 	fb.BlockOffsetStart(e.index)
 	fb.BlockOffsetAddKey(e.index, key)
@@ -73,8 +73,8 @@ func (e *encoder) endBlock() {
 	e.start, e.offsets = len(e.data), e.offsets[:0]
 }
 
-// seal appends the checksum of covered, and its length.
-func (e *encoder) seal(covered []byte) {
+// appendChecksum appends the checksum of covered, and its length.
+func (e *encoder) appendChecksum(covered []byte) {
 	at := len(e.data)
 	e.data = appendChecksum(e.data, covered)
 	e.data = binary.BigEndian.AppendUint32(e.data, uint32(len(e.data)-at))
@@ -100,6 +100,6 @@ func (e *encoder) finish() (data []byte, indexAt int) {
 	b.Finish(fb.TableIndexEnd(b))
 	index := b.FinishedBytes()
 	e.data = binary.BigEndian.AppendUint32(append(e.data, index...), uint32(len(index)))
-	e.seal(index)
+	e.appendChecksum(index)
 	return e.data, e.start
 }

@@ -59,14 +59,14 @@ func (f *File) SetGarbage(share float64) { f.garbage.Store(int32(math.Round(shar
 
 // open maps and verifies the index.
 func (f *File) open() error {
-	tail, unmap, err := f.dir.disk.Map(f.name, f.indexAt, f.size)
+	footer, unmap, err := f.dir.disk.Map(f.name, f.indexAt, f.size)
 	if err != nil {
 		return f.unreadable(err)
 	}
 	intact := false
 	err = f.guard(func() {
 		var index []byte
-		if index, intact = parseIndex(tail); intact {
+		if index, intact = parseIndex(footer); intact {
 			f.index = fb.GetRootAsTableIndex(index, 0)
 			f.filter, f.blocks, f.records = f.index.BloomFilterBytes(), f.index.OffsetsLength(), int(f.index.KeyCount())
 			f.first = bytes.Clone(f.firstKey(0))
@@ -197,11 +197,11 @@ func (r *reader) find(f *File, key []byte) ([]byte, error) {
 }
 
 func (f *File) verifyIndex() error {
-	tail := make([]byte, f.size-f.indexAt)
-	if err := f.dir.disk.ReadAt(f.name, tail, f.indexAt); err != nil {
+	footer := make([]byte, f.size-f.indexAt)
+	if err := f.dir.disk.ReadAt(f.name, footer, f.indexAt); err != nil {
 		return f.unreadable(err)
 	}
-	if _, ok := parseIndex(tail); !ok {
+	if _, ok := parseIndex(footer); !ok {
 		return f.damagedAt(f.indexAt)
 	}
 	return f.failure

@@ -48,8 +48,8 @@ func appendChecksum(dst, data []byte) []byte {
 }
 
 // CutIndex splits the end of a file into its index and what precedes that, and reports whether the index is intact.
-func CutIndex(tail []byte) (before, index []byte, ok bool) {
-	rest, sum, ok := cutLast(tail)
+func CutIndex(footer []byte) (before, index []byte, ok bool) {
+	rest, sum, ok := cutLast(footer)
 	if !ok {
 		return nil, nil, false
 	}
@@ -59,8 +59,8 @@ func CutIndex(tail []byte) (before, index []byte, ok bool) {
 }
 
 // parseIndex returns the verified index, given the end of a file from its start on.
-func parseIndex(tail []byte) ([]byte, bool) {
-	before, index, ok := CutIndex(tail)
+func parseIndex(footer []byte) ([]byte, bool) {
+	before, index, ok := CutIndex(footer)
 	return index, ok && len(before) == 0
 }
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// sealed appends the checksum of data and its length to b.
-func sealed(b, data []byte) []byte {
+// checksummed appends the checksum of data and its length to b.
+func checksummed(b, data []byte) []byte {
 	sum := appendChecksum(nil, data)
 	return binary.BigEndian.AppendUint32(append(b, sum...), uint32(len(sum)))
 }
@@ -17,7 +17,7 @@ func TestParsersRefuseDamage(t *testing.T) {
 	rows := append(binary.NativeEndian.AppendUint16([]byte{0, 0}, 1), 'k', 0, 0, 0, 0)
 	blockOf := func(count uint32) []byte {
 		b := binary.BigEndian.AppendUint32(bytes.Clone(rows), count)
-		return sealed(b, b)
+		return checksummed(b, b)
 	}
 	isBlock := func(b []byte) bool {
 		_, ok := ParseBlock(b)
@@ -27,7 +27,7 @@ func TestParsersRefuseDamage(t *testing.T) {
 		_, _, ok := CutIndex(b)
 		return ok
 	}
-	index := sealed(binary.BigEndian.AppendUint32([]byte("index"), 5), []byte("index"))
+	index := checksummed(binary.BigEndian.AppendUint32([]byte("index"), 5), []byte("index"))
 	for name, c := range map[string]struct {
 		sound   []byte
 		accepts func([]byte) bool

@@ -8,11 +8,11 @@ import (
 
 // account follows the tally of one partition while the store runs.
 type account struct {
-	// staged holds after the last entry that was staged. It and bulk are guarded by tail.mu.
+	// staged holds after the last entry that was staged. It and bulk are guarded by appender.mu.
 	staged balance
 	// bulk counts the changes under way that bypass the log.
 	bulk int
-	// setAside says that blocks were given up since the last DiscardDamage. It is guarded by tail.mu.
+	// setAside says that blocks were given up since the last DiscardDamage. It is guarded by appender.mu.
 	setAside bool
 	// published holds after the last entry that is visible. It and walks are guarded by Store.liveMu.
 	published balance
@@ -32,26 +32,26 @@ func (b *balance) revise(flags tallyFlags) {
 }
 
 // openAccounts starts from the tallies at the end of the replayed log.
-func (t *tail) openAccounts(all *tallies) {
-	t.accounts, t.rest = make(map[ring.Partition]*account, len(all.of)), all.rest
+func (ap *appender) openAccounts(all *tallies) {
+	ap.accounts, ap.rest = make(map[ring.Partition]*account, len(all.of)), all.rest
 	for p, from := range all.of {
-		t.accounts[p] = &account{staged: balance{tally: from}, published: balance{tally: from}}
+		ap.accounts[p] = &account{staged: balance{tally: from}, published: balance{tally: from}}
 	}
 }
 
-// account returns the account of p. The tail is locked.
-func (t *tail) account(p ring.Partition) *account {
-	indexed := p < ring.Partition(len(t.indexed))
-	if indexed && t.indexed[p] != nil {
-		return t.indexed[p]
+// account returns the account of p. The appender is locked.
+func (ap *appender) account(p ring.Partition) *account {
+	indexed := p < ring.Partition(len(ap.indexed))
+	if indexed && ap.indexed[p] != nil {
+		return ap.indexed[p]
 	}
-	a := t.accounts[p]
+	a := ap.accounts[p]
 	if a == nil {
-		a = &account{staged: balance{tally: t.rest}, published: balance{tally: t.rest}}
-		t.accounts[p] = a
+		a = &account{staged: balance{tally: ap.rest}, published: balance{tally: ap.rest}}
+		ap.accounts[p] = a
 	}
 	if indexed {
-		t.indexed[p] = a
+		ap.indexed[p] = a
 	}
 	return a
 }
@@ -75,12 +75,12 @@ func effectOf(e *entry, done Completion) effect {
 	return effect{change, known}
 }
 
-// book moves the account of e's partition past e, which is about to be staged, and gives e the new tally. The tail is
-// locked.
-func (t *tail) book(e *entry, fx effect) *account {
-	a := t.account(e.p)
+// book moves the account of e's partition past e, which is about to be staged, and gives e the new tally. The appender
+// is locked.
+func (ap *appender) book(e *entry, fx effect) *account {
+	a := ap.account(e.p)
 	if e.kind == kindMeta {
-		fx = t.named.book(e)
+		fx = ap.named.book(e)
 	}
 	if b := &a.staged; fx.known {
 		b.sum += fx.change
@@ -108,7 +108,7 @@ const tallyName = "store/tally"
 
 // logTally stages an entry with p's tally as it is now.
 func (s *Store) logTally(p ring.Partition, done Completion) {
-	e := metaEntry(tallyName, sealMeta(tallyName, nil))
+	e := metaEntry(tallyName, checksumMeta(tallyName, nil))
 	e.p = p
 	s.stage(e, done)
 }
@@ -138,20 +138,20 @@ func (s *Store) await(done outcome) error {
 // Tally returns the sum of message.Term over the records that were written to p. It is exact unless a change had an
 // unknown effect, or the partition is damaged.
 func (s *Store) Tally(p ring.Partition) (sum uint64, isExact bool) {
-	s.tail.mu.Lock()
-	defer s.tail.mu.Unlock()
-	t := s.tail.rest
-	if a := s.tail.accounts[p]; a != nil {
+	s.appender.mu.Lock()
+	defer s.appender.mu.Unlock()
+	t := s.appender.rest
+	if a := s.appender.accounts[p]; a != nil {
 		t = a.staged.tally
 	}
 	return t.sum, t.is(exact) && !t.is(damaged)
 }
 
-// amendAccount calls change with the account of p, under the tail's lock.
+// amendAccount calls change with the account of p, under the appender's lock.
 func (s *Store) amendAccount(p ring.Partition, change func(*account)) {
-	s.tail.mu.Lock()
-	defer s.tail.mu.Unlock()
-	change(s.tail.account(p))
+	s.appender.mu.Lock()
+	defer s.appender.mu.Unlock()
+	change(s.appender.account(p))
 }
 
 // bulkChange alters the records of a partition without log entries for them. The tally is not exact meanwhile, on the

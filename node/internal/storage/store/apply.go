@@ -6,7 +6,7 @@ import (
 	"kai/node/internal/base/invariant"
 )
 
-// applyLoop moves sealed chunks from the overlay into the table. After stop, all of them.
+// applyLoop moves finished chunks from the overlay into the table. After stop, all of them.
 func (s *Store) applyLoop(stop <-chan struct{}) {
 	for {
 		select {
@@ -16,7 +16,7 @@ func (s *Store) applyLoop(stop <-chan struct{}) {
 		case <-s.abort:
 			return
 		case <-stop:
-			s.sealLast()
+			s.finishLast()
 			for s.applySome(1) {
 			}
 			return
@@ -24,12 +24,12 @@ func (s *Store) applyLoop(stop <-chan struct{}) {
 	}
 }
 
-// sealLast seals the newest chunk; nothing will be staged any more.
-func (s *Store) sealLast() {
+// finishLast finishes the newest chunk; nothing will be staged any more.
+func (s *Store) finishLast() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
 	if n := len(s.live); n > 0 {
-		s.seal(s.live[n-1])
+		s.finish(s.live[n-1])
 	}
 }
 
@@ -58,7 +58,7 @@ func (s *Store) hurried() bool {
 	return s.noSpace.Load() && s.purgesWait() || s.flushID.Load() > s.appliedID.Load()
 }
 
-// applySome applies the oldest sealed chunks, a batch of them, if there are least bytes.
+// applySome applies the oldest finished chunks, a batch of them, if there are least bytes.
 func (s *Store) applySome(least int64) bool {
 	if s.aborted() || s.failed() != nil {
 		signal(s.roomWake) // the committer must look why
@@ -83,7 +83,7 @@ func (s *Store) applySome(least int64) bool {
 	s.applying = chunks[len(chunks)-1].end
 	s.liveMu.Unlock()
 	rows := s.collect(chunks, durable)
-	written := s.generations.copy() // the rows may be dropped as soon as they are in the table
+	written := s.cacheVersions.copy() // the rows may be dropped as soon as they are in the table
 	if err := s.applyRows(rows); err != nil {
 		if !s.aborted() {
 			s.fail("write to the table", err)
@@ -100,7 +100,7 @@ func (s *Store) applySome(least int64) bool {
 	return true
 }
 
-// applicable returns the oldest chunks that may be applied and their bytes: sealed, and durable in
+// applicable returns the oldest chunks that may be applied and their bytes: finished, and durable in
 // the log. The table must not know of more than the log: a new log begins where the table says that
 // the old one ended. ready counts the bytes of all chunks that may be applied; those with ids below
 // durable are durable, and nothing will be added to them.
@@ -108,7 +108,7 @@ func (s *Store) applicable() (chunks []*chunk, bytes, ready int64, durable uint6
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
 	for _, c := range s.live {
-		if !c.sealed || s.synced.less(c.end) {
+		if !c.finished || s.synced.less(c.end) {
 			break
 		}
 		durable = c.id + 1
@@ -161,7 +161,7 @@ func (c *chunk) each(off int, fn func(entry, ref)) {
 }
 
 // drop takes applied chunks out of the overlay; their newest entries move to the cache.
-func (s *Store) drop(chunks []*chunk, bytes int64, written *generations) {
+func (s *Store) drop(chunks []*chunk, bytes int64, written *cacheVersions) {
 	var purges int64
 	for _, c := range chunks {
 		c.each(0, func(e entry, r ref) {
@@ -178,7 +178,7 @@ func (s *Store) drop(chunks []*chunk, bytes int64, written *generations) {
 	end := chunks[len(chunks)-1].end
 	s.liveMu.Lock()
 	s.live = append([]*chunk(nil), s.live[len(chunks):]...)
-	s.addSealed(-bytes)
+	s.addFinished(-bytes)
 	s.appliedID.Store(chunks[len(chunks)-1].id + 1)
 	s.liveMu.Unlock()
 	for _, c := range chunks {

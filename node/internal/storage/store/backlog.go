@@ -7,8 +7,8 @@ func (s *Store) Backlogged() bool {
 	return s.backlogged.Load() && !s.noSpace.Load() && s.failed() == nil
 }
 
-// addSealed changes the bytes of sealed chunks. The caller holds liveMu.
-func (s *Store) addSealed(bytes int64) {
-	s.sealed += bytes
-	s.backlogged.Store(s.sealed >= s.opts.OverlayBytes)
+// addFinished changes the bytes of finished chunks. The caller holds liveMu.
+func (s *Store) addFinished(bytes int64) {
+	s.finishedBytes += bytes
+	s.backlogged.Store(s.finishedBytes >= s.opts.OverlayBytes)
 }

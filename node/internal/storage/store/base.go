@@ -172,7 +172,7 @@ func (s *Store) detach(p ring.Partition) (bool, error) {
 // installBase logs the list of p's files, and makes it current once that is durable.
 func (s *Store) installBase(p ring.Partition, files *basefile.Set) error {
 	name, done := basePrefix+strconv.FormatUint(uint64(p), 10), make(outcome, 1)
-	s.stage(metaEntry(name, sealMeta(name, files.List())), done)
+	s.stage(metaEntry(name, checksumMeta(name, files.List())), done)
 	err := s.await(done)
 	if err == nil {
 		s.bases.Install(p, files)

@@ -60,7 +60,7 @@ func usageKey(id uint64) []byte { return binary.BigEndian.AppendUint64([]byte{sp
 func (f *blobFile) usageRow() Row {
 	key := usageKey(f.id)
 	value := binary.LittleEndian.AppendUint64(nil, uint64(f.size))
-	return Row{Key: key, Value: sealMeta(string(key), binary.LittleEndian.AppendUint64(value, uint64(f.live)))}
+	return Row{Key: key, Value: checksumMeta(string(key), binary.LittleEndian.AppendUint64(value, uint64(f.live)))}
 }
 
 func newBlobs(disk Disk, table Table, o *Options) *blobs {

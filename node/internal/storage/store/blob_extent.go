@@ -43,7 +43,7 @@ func (f *blobFile) extentsRow() Row {
 		value = binary.LittleEndian.AppendUint32(value, offset)
 	}
 	key := extentsKey(f.id)
-	return Row{Key: key, Value: sealMeta(string(key), value)}
+	return Row{Key: key, Value: checksumMeta(string(key), value)}
 }
 
 func (f *blobFile) parseExtents(value []byte) {

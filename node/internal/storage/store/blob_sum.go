@@ -39,7 +39,7 @@ func (f *blobFile) appendSumRow(rows []Row) []Row {
 	}
 	key := sumKey(f.id)
 	value := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, uint64(f.size)), f.sum)
-	return append(rows, Row{Key: key, Value: sealMeta(string(key), value)})
+	return append(rows, Row{Key: key, Value: checksumMeta(string(key), value)})
 }
 
 // unused reports whether the sum proves that nothing points into f.
@@ -53,9 +53,9 @@ func (b *blobs) unused(f *blobFile) bool {
 // unless kept says that the previous run has maintained them.
 func (b *blobs) openSums(kept bool) (stale []Row, err error) {
 	const keyLen = 9
-	err = b.table.Scan([]byte{spaceBlobSum}, []byte{spaceBlobSum + 1}, func(key, sealed []byte) error {
+	err = b.table.Scan([]byte{spaceBlobSum}, []byte{spaceBlobSum + 1}, func(key, stored []byte) error {
 		var f *blobFile
-		value, err := openMeta(string(key), sealed)
+		value, err := openMeta(string(key), stored)
 		if err == nil && len(key) >= keyLen {
 			f = b.files[binary.BigEndian.Uint64(key[1:])]
 		}

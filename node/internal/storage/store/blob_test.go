@@ -57,7 +57,7 @@ func blobNames(t *testing.T, dir string) []string {
 
 func TestLaterTableFormatIsRefused(t *testing.T) {
 	table := memstore.NewTable()
-	row := Row{Key: []byte(stateKey), Value: sealMeta(stateKey, []byte(`{"known":5}`))}
+	row := Row{Key: []byte(stateKey), Value: checksumMeta(stateKey, []byte(`{"known":5}`))}
 	if err := table.Apply([]Row{row}); err != nil {
 		t.Fatal(err)
 	}

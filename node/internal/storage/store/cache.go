@@ -14,7 +14,7 @@ import (
 // pointers. Its user holds the shard's lock, and has the index of the shard say where entries are.
 //
 //	0 hash (8)   8 partition (4)   12 length of value (4)   16 length of key (1)   17 bits (1)
-//	18 unused (2)  20 generation (4)  24 key, value, up to 8
+//	18 unused (2)  20 version (4)  24 key, value, up to 8
 type cache struct {
 	index  *index[where] // the shard's: places in the cache are in units of 8 bytes, counted through all blocks
 	memory *arena
@@ -33,13 +33,13 @@ const (
 	maxBlock = 128 << 10
 )
 
-// generations has a counter for each partition. Partitions may share one.
-type generations [1024]atomic.Uint32
+// cacheVersions has a counter for each partition. Partitions may share one.
+type cacheVersions [1024]atomic.Uint32
 
-func (g *generations) of(p ring.Partition) *atomic.Uint32 { return &g[int(p)%len(g)] }
+func (g *cacheVersions) of(p ring.Partition) *atomic.Uint32 { return &g[int(p)%len(g)] }
 
-func (g *generations) copy() *generations {
-	c := new(generations)
+func (g *cacheVersions) copy() *cacheVersions {
+	c := new(cacheVersions)
 	for i := range g {
 		c[i].Store(g[i].Load())
 	}
@@ -47,7 +47,7 @@ func (g *generations) copy() *generations {
 }
 
 // invalidate makes the cache forget p, including what reads in progress will bring.
-func (s *Store) invalidate(p ring.Partition) { s.generations.of(p).Add(1) }
+func (s *Store) invalidate(p ring.Partition) { s.cacheVersions.of(p).Add(1) }
 
 func (c *cache) init(index *index[where], memory *arena, bytes int64) {
 	const leastBlocks = 4
@@ -76,11 +76,11 @@ func (c *cache) bytes(at where) []byte {
 
 // at returns the value of want's key, valid while the shard is locked, if that is what is cached at
 // the place that the index gives for its hash.
-func (c *cache) at(at where, want *entry, generation uint32) (value []byte, found, known bool) {
+func (c *cache) at(at where, want *entry, version uint32) (value []byte, found, known bool) {
 	b := c.bytes(at)
 	keyEnd := cacheHeaderLen + int(b[16])
 	if want.kind != kindRecord || binary.LittleEndian.Uint32(b[8:]) != uint32(want.p) ||
-		binary.LittleEndian.Uint32(b[20:]) != generation || !bytes.Equal(b[cacheHeaderLen:keyEnd], want.key) {
+		binary.LittleEndian.Uint32(b[20:]) != version || !bytes.Equal(b[cacheHeaderLen:keyEnd], want.key) {
 		return nil, false, false
 	}
 	b[17] |= bitRead
@@ -91,7 +91,7 @@ func (c *cache) at(at where, want *entry, generation uint32) (value []byte, foun
 }
 
 // put replaces whatever is cached under e's hash by e, or by e's absence; false: it cannot be cached.
-func (c *cache) put(e *entry, present bool, generation uint32) bool {
+func (c *cache) put(e *entry, present bool, version uint32) bool {
 	if c.block == 0 {
 		return false
 	}
@@ -107,7 +107,7 @@ func (c *cache) put(e *entry, present bool, generation uint32) bool {
 	binary.LittleEndian.PutUint64(b, e.hash)
 	binary.LittleEndian.PutUint32(b[8:], uint32(e.p))
 	binary.LittleEndian.PutUint32(b[12:], uint32(len(value)))
-	binary.LittleEndian.PutUint32(b[20:], generation)
+	binary.LittleEndian.PutUint32(b[20:], version)
 	b[16], b[17] = byte(len(e.key)), 0
 	if !present {
 		b[17] = bitAbsent

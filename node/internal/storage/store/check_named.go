@@ -11,7 +11,7 @@ import (
 )
 
 // namedTerms has what each named value adds to the tally of metaPartition. They are few, so the store itself remembers
-// what a write replaces. It is guarded by tail.mu.
+// what a write replaces. It is guarded by appender.mu.
 type namedTerms map[string]namedTerm
 
 type namedTerm struct {
@@ -21,11 +21,11 @@ type namedTerm struct {
 
 // termOfNamed identifies a value by its checksum, so a corrupt one is left to its reader. It is zero for the name whose
 // entries belong to other partitions.
-func termOfNamed(name, sealed []byte) uint64 {
+func termOfNamed(name, stored []byte) uint64 {
 	if string(name) == tallyName {
 		return 0
 	}
-	return xxhash.Sum64(sealed[:min(len(sealed), 4)]) ^ xxhash.Sum64(name)
+	return xxhash.Sum64(stored[:min(len(stored), 4)]) ^ xxhash.Sum64(name)
 }
 
 // book returns the effect of a named value that is about to be staged.
@@ -41,10 +41,10 @@ func (n namedTerms) book(e *entry) effect {
 // configurations, which no other replica can give back.
 func (s *Store) openNamed() error {
 	var sum uint64
-	s.tail.named = namedTerms{}
+	s.appender.named = namedTerms{}
 	err := s.table.Scan([]byte{spaceMeta}, []byte{spaceMeta + 1}, func(key, value []byte) error {
 		if term := termOfNamed(key[1:], value); term != 0 {
-			s.tail.named[string(key[1:])] = namedTerm{term: term}
+			s.appender.named[string(key[1:])] = namedTerm{term: term}
 			sum += term
 		}
 		return nil
@@ -64,22 +64,22 @@ func (s *Store) openNamed() error {
 
 // checkNamed compares the named values with what was written, while the store runs.
 func (s *Store) checkNamed() error {
-	s.tail.mu.Lock()
-	written := maps.Clone(s.tail.named)
-	s.tail.mu.Unlock()
+	s.appender.mu.Lock()
+	written := maps.Clone(s.appender.named)
+	s.appender.mu.Unlock()
 	if err := s.syncTally(metaPartition); err != nil { // afterwards, all of those are visible
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(written)) {
 		want := metaEntry(name, nil)
-		sealed, found, err := s.get(nil, &want, anySize)
+		stored, found, err := s.get(nil, &want, anySize)
 		if err != nil {
 			return err
 		}
-		s.tail.mu.Lock()
-		unchanged := s.tail.named[name] == written[name]
-		s.tail.mu.Unlock()
-		if unchanged && (!found || termOfNamed(want.key, sealed) != written[name].term) {
+		s.appender.mu.Lock()
+		unchanged := s.appender.named[name] == written[name]
+		s.appender.mu.Unlock()
+		if unchanged && (!found || termOfNamed(want.key, stored) != written[name].term) {
 			return fmt.Errorf("%w: the metadata %q differs from what was written", record.ErrCorrupt, name)
 		}
 	}

@@ -332,7 +332,7 @@ func loseMetadata(t *testing.T) error {
 	if err := errors.Join(<-done, c.restart()); err != nil {
 		return err
 	}
-	c.tamper([]byte("mfence"), sealMeta("fence", []byte("old")))
+	c.tamper([]byte("mfence"), checksumMeta("fence", []byte("old")))
 	if time.Sleep(time.Hour + time.Minute); c.s.Failure() == nil {
 		return errors.New("the daily check has passed")
 	}

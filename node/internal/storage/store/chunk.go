@@ -18,8 +18,8 @@ type chunk struct {
 	kept int // appender only: the bytes at the end of buf that hold the whole records of touches
 	// published is how far its entries are committed and visible.
 	published atomic.Int64
-	// sealed: nothing will be added. Guarded by Store.liveMu, like end.
-	sealed bool
+	// finished: nothing will be added. Guarded by Store.liveMu, like end.
+	finished bool
 	// end is the position behind the last published entry.
 	end position
 

@@ -86,7 +86,7 @@ func TestManyChunks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.tail.nextID += before - min(before, 20)
+		s.appender.nextID += before - min(before, 20)
 		stop := begun(t, s)
 		const keys = 200 // more than the overlay takes
 		for i := range keys {

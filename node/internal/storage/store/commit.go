@@ -31,11 +31,11 @@ func (s *Store) commitLoop(stop <-chan struct{}) {
 		case <-s.abort:
 			return
 		case <-s.failing:
-			s.tail.close()
+			s.appender.close()
 			s.commitStaged() // tells the writers
 			return
 		case <-stop:
-			s.tail.close()
+			s.appender.close()
 			s.commitStaged()
 			s.syncWritten()
 			if syncTimer != nil {
@@ -54,7 +54,7 @@ func (s *Store) commitLoop(stop <-chan struct{}) {
 func (s *Store) commitStaged() {
 	for {
 		s.awaitCompany()
-		b := s.tail.swap()
+		b := s.appender.swap()
 		if len(b.items) == 0 {
 			return
 		}
@@ -98,7 +98,7 @@ func (s *Store) awaitCompany() {
 func (s *Store) awaitRoom() {
 	for s.failed() == nil && !s.aborted() {
 		s.liveMu.Lock()
-		full := s.sealed >= s.opts.OverlayBytes+s.opts.HeadroomBytes
+		full := s.finishedBytes >= s.opts.OverlayBytes+s.opts.HeadroomBytes
 		s.liveMu.Unlock()
 		if !full || s.syncWritten() != nil { // the applier takes only what is synced
 			return
@@ -108,7 +108,7 @@ func (s *Store) awaitRoom() {
 		case <-s.roomWake:
 		case <-s.abort:
 		case <-s.stopping:
-			s.tail.close() // what is staged has room; a full disk may not take what would make more
+			s.appender.close() // what is staged has room; a full disk may not take what would make more
 			return
 		}
 	}
@@ -252,7 +252,7 @@ func (s *Store) publish(b *batch) {
 	}
 	s.counts.puts.Add(int64(len(b.items)))
 	s.counts.purges.Add(b.purges)
-	s.sealFinished()
+	s.finishFull()
 }
 
 // addLive hands the batch's chunks to the overlay. It comes before the index: a scan looks at the
@@ -271,26 +271,26 @@ func (s *Store) addLive(b *batch) {
 	s.publishBalances(b)
 }
 
-// sealFinished gives the chunks that will not grow to the applier. It comes after the index, by
+// finishFull gives the chunks that will not grow to the applier. It comes after the index, by
 // which the applier tells what is worth writing.
-func (s *Store) sealFinished() {
+func (s *Store) finishFull() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	for i := len(s.live) - 1; i >= 0 && !s.live[i].sealed; i-- {
+	for i := len(s.live) - 1; i >= 0 && !s.live[i].finished; i-- {
 		if c := s.live[i]; i < len(s.live)-1 || int(c.published.Load()) == len(c.buf) {
-			s.seal(c)
+			s.finish(c)
 		}
 	}
-	if s.sealed >= s.applyFrom() {
+	if s.finishedBytes >= s.applyFrom() {
 		signal(s.applyWake)
 	}
 }
 
-// seal marks c as finished; the caller holds liveMu.
-func (s *Store) seal(c *chunk) {
-	if !c.sealed {
-		c.sealed = true
-		s.addSealed(int64(len(c.buf)))
+// finish marks c as finished; the caller holds liveMu.
+func (s *Store) finish(c *chunk) {
+	if !c.finished {
+		c.finished = true
+		s.addFinished(int64(len(c.buf)))
 	}
 }
 

@@ -29,9 +29,9 @@ func (s *Store) WatchDamage(fn func(ring.Partition, damage.Kind)) {
 
 // accounted returns the partitions that have ever been written or scanned.
 func (s *Store) accounted() []ring.Partition {
-	s.tail.mu.Lock()
-	defer s.tail.mu.Unlock()
-	all := slices.Sorted(maps.Keys(s.tail.accounts))
+	s.appender.mu.Lock()
+	defer s.appender.mu.Unlock()
+	all := slices.Sorted(maps.Keys(s.appender.accounts))
 	return slices.DeleteFunc(all, func(p ring.Partition) bool { return p == metaPartition })
 }
 

@@ -15,7 +15,7 @@ const (
 	// kindMeta: key is a name.
 	kindMeta
 	// kindMark opens each batch and says how far the log was durable when the batch was written.
-	// It tells a torn tail (nothing later was promised) from damage (something was).
+	// It tells a torn write (nothing later was promised) from damage (something was).
 	kindMark
 	// kindEnd closes a segment: the log goes on in the next.
 	kindEnd

@@ -73,7 +73,7 @@ func (s *Store) keep(want *entry, value []byte, found, good bool, l lookup) bool
 	if good && want.kind == kindRecord {
 		e := *want
 		e.value = value
-		sh.keep(&e, found, l.generation)
+		sh.keep(&e, found, l.version)
 	}
 	return true
 }

@@ -46,7 +46,7 @@ func (s *Store) checkApply(chunks []*chunk) {
 	defer s.liveMu.Unlock()
 	for i, c := range chunks {
 		invariant.Check(c == s.live[i] && c.id >= s.appliedID.Load(), "store: the table takes the log out of order")
-		invariant.Check(c.sealed && !s.synced.less(c.end), "store: the table gets ahead of the log")
+		invariant.Check(c.finished && !s.synced.less(c.end), "store: the table gets ahead of the log")
 	}
 }
 

@@ -97,7 +97,8 @@ func (s *Store) checkSpace() {
 		s.log.Warn("store_disk_space_unknown", "error", err, "fix", "check that the data directory is accessible")
 		return
 	}
-	short := free < uint64(max(s.opts.ReserveBytes, 0)) || s.tail.wantsSpare() && free < uint64(s.opts.SegmentBytes) || s.noSpare.Load()
+	short := free < uint64(max(s.opts.ReserveBytes, 0)) ||
+		s.appender.wantsSpare() && free < uint64(s.opts.SegmentBytes) || s.noSpare.Load()
 	s.repairs.Store(s.roomForRepairs(free))
 	s.tight.Store(free < uint64(max((s.opts.ReserveBytes+s.opts.lastReserve())/2, 0)))
 	s.scarce.Store(free < uint64(max(s.opts.lastReserve(), 0)))
@@ -122,13 +123,13 @@ func (s *Store) roomForRepairs(free uint64) int64 {
 
 // makeSpare makes the segment after the next, if there is none.
 func (s *Store) makeSpare() error {
-	if !s.tail.wantsSpare() || s.failed() != nil || s.aborted() {
+	if !s.appender.wantsSpare() || s.failed() != nil || s.aborted() {
 		return nil
 	}
 	seg, err := s.segments.make(s.disk, s.opts.SegmentBytes)
 	s.noSpare.Store(noRoom(err))
 	if err == nil {
-		s.tail.setSpare(seg)
+		s.appender.setSpare(seg)
 	}
 	return err
 }

@@ -50,7 +50,7 @@ func TestOldTableFormatIsRaisedBeforeTheReplay(t *testing.T) {
 		s.Abort()
 		stop()
 
-		old := sealMeta(stateKey, []byte(`{"logging":true,"known":`+format+`}`))
+		old := checksumMeta(stateKey, []byte(`{"logging":true,"known":`+format+`}`))
 		if err := table.Apply([]Row{{Key: []byte(stateKey), Value: old}}); err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +75,7 @@ func TestLargeRecordsInTheTableAreReadAndReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := []Row{{Key: []byte(stateKey), Value: sealMeta(stateKey, []byte(`{"known":true,"clean":true}`))}}
+	rows := []Row{{Key: []byte(stateKey), Value: checksumMeta(stateKey, []byte(`{"known":true,"clean":true}`))}}
 	for key, pad := range map[string]int{"whole": large, "pieces": 200_000, "replaced": 200_000} {
 		p, _ := place([]byte(key))
 		rows = append(rows, Row{Key: appendTableKey(nil, p, []byte(key)), Value: counted([]byte(key), 1, pad)})

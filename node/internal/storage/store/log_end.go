@@ -66,7 +66,7 @@ func (s *Store) noteLogEnd(noted *position) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(sealMeta(logEndName, end.append(binary.LittleEndian.AppendUint64(nil, s.run))))
+	_, err = f.Write(checksumMeta(logEndName, end.append(binary.LittleEndian.AppendUint64(nil, s.run))))
 	if err = errors.Join(err, fdatasync(f), f.Close()); err == nil && first {
 		err = durable.SyncDir(s.opts.Dir)
 	}
@@ -81,17 +81,17 @@ func (s *Store) noteLogEnd(noted *position) error {
 // readLogEnd returns the position that the run has noted in dir, or zero. A damaged note proves nothing.
 func readLogEnd(dir string, run uint64, read func(string, int64, int64) (*medium.Reading, error)) (position, error) {
 	name := filepath.Join(dir, logEndName)
-	sealed, err := os.ReadFile(name)
-	if _, invalid := openMeta(logEndName, sealed); medium.IsUnreadable(err) || err == nil && invalid != nil {
+	stored, err := os.ReadFile(name)
+	if _, invalid := openMeta(logEndName, stored); medium.IsUnreadable(err) || err == nil && invalid != nil {
 		var r *medium.Reading
 		if r, err = read(name, 0, medium.Sector); err == nil {
-			sealed = r.Bytes
+			stored = r.Bytes
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return position{}, err
 	}
-	note, err := openMeta(logEndName, sealed)
+	note, err := openMeta(logEndName, stored)
 	if err != nil || len(note) != 8+16 || binary.LittleEndian.Uint64(note) != run {
 		return position{}, nil
 	}

@@ -23,11 +23,11 @@ func metaHash(name []byte) uint64 { return uint64(crc32.Checksum(name, castagnol
 // it. The error wraps record.ErrCorrupt when the value is damaged. It may read the disk.
 func (s *Store) Meta(name string) ([]byte, error) {
 	want := metaEntry(name, nil)
-	sealed, found, err := s.get(nil, &want, anySize)
+	stored, found, err := s.get(nil, &want, anySize)
 	if err != nil || !found {
 		return nil, err
 	}
-	return openMeta(name, sealed)
+	return openMeta(name, stored)
 }
 
 // PutMeta stages a write of a meta value, as Put does a record's: same log, same order. It is synced
@@ -37,11 +37,11 @@ func (s *Store) PutMeta(name string, value []byte, done interface{ Committed(err
 		done.Committed(ErrTooLarge)
 		return
 	}
-	s.stage(metaEntry(name, sealMeta(name, value)), done)
+	s.stage(metaEntry(name, checksumMeta(name, value)), done)
 }
 
-// sealMeta adds a checksum to a value: records carry their own, the table's rows do not.
-func sealMeta(name string, value []byte) []byte {
+// checksumMeta adds a checksum to a value: records carry their own, the table's rows do not.
+func checksumMeta(name string, value []byte) []byte {
 	sum := crc32.Update(crc32.Checksum([]byte(name), castagnoli), castagnoli, value)
 	b := append(make([]byte, 0, 4+len(value)), byte(sum), byte(sum>>8), byte(sum>>16), byte(sum>>24))
 	return append(b, value...)
@@ -51,7 +51,7 @@ func openMeta(name string, b []byte) ([]byte, error) {
 	if len(b) < 4 {
 		return nil, record.ErrCorrupt
 	}
-	if sealed := sealMeta(name, b[4:]); string(sealed[:4]) != string(b[:4]) {
+	if stored := checksumMeta(name, b[4:]); string(stored[:4]) != string(b[:4]) {
 		return nil, record.ErrCorrupt
 	}
 	return b[4:], nil

@@ -166,15 +166,15 @@ func (o *Offline) judge(p ring.Partition, sum uint64, skipped error) error {
 // checkNamed compares the named values with their tally.
 func (o *Offline) checkNamed() {
 	var sum uint64
-	for name, sealed := range o.log.named {
-		sum += termOfNamed([]byte(name), sealed)
+	for name, stored := range o.log.named {
+		sum += termOfNamed([]byte(name), stored)
 	}
 	c := o.records
 	for c.Seek([]byte{spaceMeta}, []byte{spaceMeta + 1}); c.Key() != nil; c.Next() {
 		if name := c.Key()[1:]; o.log.named[string(name)] == nil {
-			sealed, err := c.AppendValue(nil)
+			stored, err := c.AppendValue(nil)
 			o.namedDoubt = cmp.Or(o.namedDoubt, err)
-			sum += termOfNamed(name, sealed)
+			sum += termOfNamed(name, stored)
 		}
 	}
 	o.namedDoubt = cmp.Or(o.namedDoubt, o.judge(metaPartition, sum, c.Damage()))
@@ -194,14 +194,14 @@ func (o *Offline) checkRun(st state, bootID string) {
 
 // Meta returns the newest readable value of a name, or nil. If that may be wrong, every scan has a Doubt.
 func (o *Offline) Meta(name string) ([]byte, error) {
-	sealed, found := o.log.named[name]
+	stored, found := o.log.named[name]
 	if !found {
-		sealed, found, _ = o.table.Get(nil, append([]byte{spaceMeta}, name...)) // checkNamed has judged any damage
+		stored, found, _ = o.table.Get(nil, append([]byte{spaceMeta}, name...)) // checkNamed has judged any damage
 	}
 	if !found {
 		return nil, nil
 	}
-	return openMeta(name, sealed)
+	return openMeta(name, stored)
 }
 
 // Partitions returns those of which the directory has or should have records, in ascending order.

@@ -35,15 +35,16 @@ func (s *Store) hasten() {
 		return
 	}
 	s.liveMu.Lock()
-	behind := s.sealed > 0 // the applier has others to take first; each that is sealed takes a whole chunk of the overlay, however little it holds
+	// A finished chunk takes its whole size in the overlay, so none is added while the applier has others to take.
+	behind := s.finishedBytes > 0
 	s.liveMu.Unlock()
 	if behind {
 		signal(s.applyWake)
 		return
 	}
-	if c := s.tail.leave(); c != nil {
+	if c := s.appender.leave(); c != nil {
 		s.liveMu.Lock()
-		s.seal(c)
+		s.finish(c)
 		s.liveMu.Unlock()
 	}
 	signal(s.applyWake)

@@ -63,7 +63,7 @@ func (s *Store) recover() error {
 	if err := s.openNamed(); err != nil {
 		return err
 	}
-	s.tail.openAccounts(&s.applied)
+	s.appender.openAccounts(&s.applied)
 	if err := s.openBases(); err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (s *Store) begin(seqs []uint64, harmed map[uint64]bool, st state, staleSums
 	if invariant.Enabled {
 		invariant.Check(seg.seq == next, "store: the log begins in segment %d, not in %d", seg.seq, next)
 	}
-	s.tail.seg, s.tail.off = seg, segmentHeaderLen
+	s.appender.seg, s.appender.off = seg, segmentHeaderLen
 	s.written = position{seg.seq, segmentHeaderLen}
 	s.durable = s.written
 	return s.writeState(false)

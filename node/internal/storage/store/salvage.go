@@ -154,9 +154,9 @@ func (s *Store) watchLosses() {
 func (s *Store) admitLoss(l badgertable.Loss) error {
 	var names []string
 	if l.InSpace(spaceMeta) {
-		s.tail.mu.Lock()
-		names = slices.Collect(maps.Keys(s.tail.named))
-		s.tail.mu.Unlock()
+		s.appender.mu.Lock()
+		names = slices.Collect(maps.Keys(s.appender.named))
+		s.appender.mu.Unlock()
 	}
 	if err := s.checkOwnRows(l, names); err != nil {
 		return err
@@ -187,10 +187,10 @@ func (s *Store) partitionsIn(l badgertable.Loss) (all []ring.Partition) {
 	} else { // the store does not know the number of partitions
 		to = slices.Max(append(s.accounted(), from))
 	}
-	s.tail.mu.Lock()
-	defer s.tail.mu.Unlock()
+	s.appender.mu.Lock()
+	defer s.appender.mu.Unlock()
 	for p := from; p <= to; p++ {
-		if s.tail.accounts[p] != nil || !s.tail.rest.is(exact) { // otherwise it was never written
+		if s.appender.accounts[p] != nil || !s.appender.rest.is(exact) { // otherwise it was never written
 			all = append(all, p)
 		}
 	}

@@ -45,7 +45,7 @@ func TestScanWhileAChunkGrows(t *testing.T) {
 		grown := false
 		for _, c := range s.live {
 			d := c.dir.Load()
-			grown = grown || d != nil && len(d.places) > 0 && !c.sealed
+			grown = grown || d != nil && len(d.places) > 0 && !c.finished
 		}
 		if !grown {
 			t.Error("no chunk that grows had a directory: the test shows nothing")

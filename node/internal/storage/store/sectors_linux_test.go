@@ -348,8 +348,8 @@ func TestFailedStartCostsNothingOnceTheErrorPassesOnADrive(t *testing.T) {
 	})
 }
 
-// unreadableTail has the last writes before a kill, which nothing else records, fail for longer than a start waits.
-func unreadableTail(t *testing.T) error {
+// unreadableEnd has the last writes before a kill, which nothing else records, fail for longer than a start waits.
+func unreadableEnd(t *testing.T) error {
 	v := killedOnDrive(t)
 	v.must(os.RemoveAll(filepath.Join(v.dir, logEndName)))
 	name, _ := v.find("log/*.log", "logged0059")
@@ -367,9 +367,9 @@ func unreadableTail(t *testing.T) error {
 	return v.lost()
 }
 
-func TestUnreadableTailIsNotTornOnADrive(t *testing.T) {
+func TestUnreadableEndIsNotTornOnADrive(t *testing.T) {
 	t.Parallel()
-	if err := unreadableTail(t); err != nil {
+	if err := unreadableEnd(t); err != nil {
 		t.Error(err)
 	}
 }
@@ -448,7 +448,7 @@ func TestMutantsOfSectors(t *testing.T) {
 		"medium.PastTheCache":  func(t *testing.T) error { return wrongRead(t, "table block") },
 		"medium.Patience":      func(t *testing.T) error { return passingError(t, "blob") },
 		"salvage.RereadLog":    func(t *testing.T) error { return wrongRead(t, "log") },
-		"salvage.TornTail":     unreadableTail,
+		"salvage.TornEnd":      unreadableEnd,
 		"salvage.Unneeded":     func(t *testing.T) error { return leftAlone(t, "table block") },
 		"salvage.UnneededBase": func(t *testing.T) error { return leftAlone(t, "base block") },
 	} {

@@ -85,7 +85,7 @@ func checkHeader(h []byte, seq uint64) error {
 // already, which makes syncs faster, and no space has to be found for them.
 type segments struct {
 	mu        sync.Mutex
-	used      []*segment // oldest first; the last may still be waiting as tail.spare
+	used      []*segment // oldest first; the last may still be waiting as appender.spare
 	free      []string   // names of spare files
 	last      uint64     // highest sequence number given
 	spareNo   int

@@ -122,9 +122,9 @@ func (sh *shard) setDirty(w window, e *entry, r ref) {
 // settle takes e, whose ref is r and which is in the table by now, out of the overlay and, if it is a
 // record and the newest of its key, into the cache. Of a purged key nothing stays: who asks for one
 // has the table tell. The caller holds mu.
-func (sh *shard) settle(e *entry, r ref, generation uint32) {
+func (sh *shard) settle(e *entry, r ref, version uint32) {
 	if at, ok := sh.index.get(e.hash); ok && at == where(r)|inOverlay {
-		if e.kind != kindRecord || !sh.cache.put(e, true, generation) {
+		if e.kind != kindRecord || !sh.cache.put(e, true, version) {
 			sh.index.drop(e.hash)
 		}
 	} else if len(sh.twins) > 0 {
@@ -136,12 +136,12 @@ func (sh *shard) settle(e *entry, r ref, generation uint32) {
 }
 
 // keep puts what the table says of e into the cache. The caller holds mu.
-func (sh *shard) keep(e *entry, present bool, generation uint32) {
+func (sh *shard) keep(e *entry, present bool, version uint32) {
 	at, ok := sh.index.get(e.hash)
 	if ok && at&inOverlay != 0 {
 		return // another key's
 	}
-	if !sh.cache.put(e, present, generation) && ok {
+	if !sh.cache.put(e, present, version) && ok {
 		sh.index.drop(e.hash)
 	}
 }
@@ -149,7 +149,7 @@ func (sh *shard) keep(e *entry, present bool, generation uint32) {
 // lookup is what memory knows of a key.
 type lookup struct {
 	found, known bool
-	generation   uint32
+	version      uint32
 	seq          uint64
 }
 
@@ -159,13 +159,13 @@ const copyLocked = 4 << 10
 
 // peek appends what memory has of want's key to dst.
 func (s *Store) peek(dst []byte, want *entry) ([]byte, lookup) {
-	sh, generation := s.shard(want.hash), s.generations.of(want.p).Load()
+	sh, version := s.shard(want.hash), s.cacheVersions.of(want.p).Load()
 	sh.mu.Lock()
 	at, ok := sh.index.get(want.hash)
 	if ok && at&inOverlay == 0 {
-		if value, present, known := sh.cache.at(at, want, generation); known {
+		if value, present, known := sh.cache.at(at, want, version); known {
 			dst = append(dst, value...)
-			l := lookup{present, true, generation, sh.seq}
+			l := lookup{present, true, version, sh.seq}
 			sh.hits++
 			sh.mu.Unlock()
 			return dst, l
@@ -173,7 +173,7 @@ func (s *Store) peek(dst []byte, want *entry) ([]byte, lookup) {
 	}
 	var e entry
 	if r := sh.newestAt(&e, s.window, want, at, ok); r != noRef {
-		l := lookup{e.kind != kindPurge, true, generation, sh.seq}
+		l := lookup{e.kind != kindPurge, true, version, sh.seq}
 		sh.hits++
 		if !l.found {
 			e.value = nil // a marker
@@ -189,7 +189,7 @@ func (s *Store) peek(dst []byte, want *entry) ([]byte, lookup) {
 		c.release()
 		return dst, l
 	}
-	l := lookup{generation: generation, seq: sh.seq}
+	l := lookup{version: version, seq: sh.seq}
 	sh.misses++
 	sh.mu.Unlock()
 	return dst, l
@@ -211,7 +211,7 @@ func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.
 	defer sh.mu.Unlock()
 	at, ok := sh.index.get(hash)
 	if ok && at&inOverlay == 0 {
-		if value, found, known := sh.cache.at(at, &want, s.generations.of(p).Load()); found {
+		if value, found, known := sh.cache.at(at, &want, s.cacheVersions.of(p).Load()); found {
 			return record.PeekBallot(value), record.Holds(key, value), true
 		} else if known {
 			return record.Ballot{}, 0, true

@@ -60,7 +60,7 @@ const tableFormat = 4
 // appliedRow says that the table has the log up to pos. As the last row of what is applied, it
 // cannot be there before the rest.
 func appliedRow(pos position) Row {
-	return Row{Key: []byte(appliedKey), Value: sealMeta(appliedKey, pos.append(nil))}
+	return Row{Key: []byte(appliedKey), Value: checksumMeta(appliedKey, pos.append(nil))}
 }
 
 func (st state) row() Row {
@@ -72,7 +72,7 @@ func (st state) row() Row {
 	if err != nil {
 		text = nil // a struct of booleans and a string: cannot be
 	}
-	return Row{Key: []byte(stateKey), Value: sealMeta(stateKey, text)}
+	return Row{Key: []byte(stateKey), Value: checksumMeta(stateKey, text)}
 }
 
 func readState(t Table) (st state, err error) {

@@ -65,22 +65,22 @@ type Store struct {
 	badger    *badgertable.Table
 	reclaimer reclaimer
 
-	// generations invalidates the cache by partition: an entry counts only in the generation in which it was read.
-	generations generations
+	// cacheVersions invalidates the cache by partition: an entry counts only at the version at which it was read.
+	cacheVersions cacheVersions
 
-	tail tail // what Put appends to
+	appender appender // what Put appends to
 
 	// live holds the published chunks that are not yet in the table, oldest first.
-	liveMu sync.Mutex
-	live   []*chunk
-	sealed int64    // bytes of the sealed ones among them
-	synced position // the log is durable up to here
+	liveMu        sync.Mutex
+	live          []*chunk
+	finishedBytes int64    // bytes of the finished ones among them
+	synced        position // the log is durable up to here
 	// applying is the position up to which the table may have the log.
 	applying position
 	// The chunks below appliedID are in the table; those below flushID should be soon.
 	appliedID, flushID atomic.Uint64
 
-	backlogged atomic.Bool // sealed has reached OverlayBytes; written under liveMu
+	backlogged atomic.Bool // finishedBytes has reached OverlayBytes; written under liveMu
 
 	segments segments // retained segment files
 
@@ -217,7 +217,7 @@ func (s *Store) open() error {
 	s.chunks = chunks{arena: memory, size: s.opts.chunkBytes}
 	s.shards, s.loan = newShards(s.opts.CacheBytes, memory), cacheLoan{memory: memory}
 	s.window = newWindow(s.opts)
-	s.tail.init(s)
+	s.appender.init(s)
 	err := s.recover()
 	if errors.Is(err, record.ErrCorrupt) && !strings.Contains(err.Error(), whatToDo) {
 		return fmt.Errorf("%w. %s", err, whatToDo)
@@ -256,7 +256,7 @@ func (s *Store) Run(ctx context.Context) error {
 	s.verifying.Go(func() { s.reclaimLoop(stopKeep) })
 	s.verifying.Go(func() { s.indexLoop(stopKeep) })
 	s.verifying.Go(func() { s.watchTable(stopKeep) })
-	s.commitLoop(ctx.Done()) // returns with the tail closed and empty
+	s.commitLoop(ctx.Done()) // returns with the appender closed and empty
 	close(impatient)
 	close(stopApply)
 	wg.Wait()
@@ -288,8 +288,8 @@ func (s *Store) Run(ctx context.Context) error {
 // staged writes are refused).
 func (s *Store) Close() error {
 	s.verifying.Wait()
-	s.tail.close()
-	for _, it := range s.tail.swap().items {
+	s.appender.close()
+	for _, it := range s.appender.swap().items {
 		if !s.aborted() {
 			it.done.Committed(ErrClosed)
 		}
@@ -313,7 +313,7 @@ func (s *Store) closeOwned() error {
 // writes never hear of their outcome. For simulations.
 func (s *Store) Abort() {
 	s.abortOnce.Do(func() { close(s.abort) })
-	s.tail.close()
+	s.appender.close()
 }
 
 func (s *Store) aborted() bool {
@@ -390,7 +390,7 @@ func (s *Store) Put(p ring.Partition, hash uint64, key, enc []byte, done interfa
 
 func (s *Store) stage(e entry, done interface{ Committed(error) }) {
 	s.noteFreed(&e, done)
-	first, err := s.tail.append(&e, done)
+	first, err := s.appender.append(&e, done)
 	if err != nil {
 		s.counts.refused.Add(1)
 		done.Committed(err)

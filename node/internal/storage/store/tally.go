@@ -111,7 +111,7 @@ func (all *tallies) row(key string, pos position, rest tally, partitions []ring.
 		b = append(binary.LittleEndian.AppendUint32(b, uint32(p)), byte(t.flags))
 		b = binary.LittleEndian.AppendUint64(b, t.sum)
 	}
-	return Row{Key: []byte(key), Value: sealMeta(key, b)}
+	return Row{Key: []byte(key), Value: checksumMeta(key, b)}
 }
 
 // addRow takes the tallies of a row, and reports whether it is one.

@@ -11,8 +11,8 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cluster/membership"
 	"kai/node/internal/host/datadir"
+	"kai/node/internal/storage/checkpoint"
 	"kai/node/internal/storage/damage"
-	"kai/node/internal/storage/handover"
 	"kai/node/internal/storage/store"
 	"kai/node/internal/test/memstore"
 )
@@ -33,8 +33,8 @@ type disk struct {
 	failed   bool
 	syncs    int
 	alarms   map[int]func() // by the number of a sync
-	// handover holds the handoverFiles.
-	handover       map[string]keptFile
+	// checkpoint holds the checkpointFiles.
+	checkpoint     map[string]keptFile
 	removedSummary keptFile
 	// forgetful: a story has removed records from the table.
 	forgetful atomic.Bool
@@ -53,7 +53,7 @@ func (d *disk) empty() {
 	d.log, d.table = memstore.NewDisk(memstore.DiskOptions{SyncLatency: d.sync}), memstore.NewTable()
 	d.identity = datadir.Identity{Node: ring.NodeID(fmt.Sprintf("%016x", d.random.Uint64()))}
 	d.founding, d.starts = membership.FoundingState{}, nil
-	d.handover, d.removedSummary = map[string]keptFile{}, keptFile{}
+	d.checkpoint, d.removedSummary = map[string]keptFile{}, keptFile{}
 }
 
 // open counts a start of p. If p has been killed, the disk already belongs to the next process.
@@ -87,8 +87,8 @@ func (d *disk) crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.log, d.table = d.log.Crash(d.random.Rand), d.table.Crash(d.random.Rand)
-	if _, newer := d.handover[handover.SummaryName]; !newer && d.removedSummary.scratchFile != nil {
-		d.handover[handover.SummaryName] = d.removedSummary
+	if _, newer := d.checkpoint[checkpoint.SummaryName]; !newer && d.removedSummary.scratchFile != nil {
+		d.checkpoint[checkpoint.SummaryName] = d.removedSummary
 	}
 }
 

@@ -174,7 +174,7 @@ func (p *process) parts() (member.Options, error) {
 		Store: watchedStore{p.store, p}, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
 		Bucket: mountedBucket{openBucket{bucket}, m}, Machines: machines, Tune: p.tune,
-		FreeSetAside: p.freeSetAside, Scratch: p.scratch, Handover: handoverFiles{m.disk, p},
+		FreeSetAside: p.freeSetAside, Scratch: p.scratch, Checkpoint: checkpointFiles{m.disk, p},
 	}, err
 }
 

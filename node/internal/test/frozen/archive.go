@@ -27,7 +27,7 @@ const (
 )
 
 // Pack writes an archive of c and all that is in dir. It keeps the exact times of the files, because the bucket dates
-// its objects by them, and a node trusts its handover files only if the other files have not changed.
+// its objects by them, and a node trusts its checkpoint files only if the other files have not changed.
 func Pack(archive, dir string, c Contents) error {
 	contents, err := json.Marshal(c)
 	if err != nil {

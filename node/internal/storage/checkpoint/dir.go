@@ -1,4 +1,4 @@
-package handover
+package checkpoint
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ import (
 // DirName is the subdirectory of the data directory that Dir uses.
 const DirName = "handover"
 
-// listingName holds a digest of the names, sizes and times of the store's files, as of Seal.
+// listingName holds a digest of the names, sizes and times of the store's files, as of NoteStoreFiles.
 const listingName = "listing"
 
 // Dir implements Files in a data directory.
@@ -29,10 +29,10 @@ type Dir struct {
 // OpenDir must precede the opening of the store. It changes nothing.
 func OpenDir(data string) *Dir {
 	d := &Dir{data: data}
-	sealed, err := os.ReadFile(d.path(listingName))
+	noted, err := os.ReadFile(d.path(listingName))
 	if err == nil {
 		now, err := d.listing()
-		d.untouched = err == nil && bytes.Equal(now, sealed)
+		d.untouched = err == nil && bytes.Equal(now, noted)
 	}
 	return d
 }
@@ -69,8 +69,8 @@ func (d *Dir) listing() ([]byte, error) {
 // Untouched implements Files.
 func (d *Dir) Untouched() bool { return d.untouched }
 
-// Seal implements Files.
-func (d *Dir) Seal() error {
+// NoteStoreFiles implements Files.
+func (d *Dir) NoteStoreFiles() error {
 	listing, err := d.listing()
 	if err != nil {
 		return err

@@ -5,30 +5,30 @@ import (
 	"maps"
 	"slices"
 
-	"kai/node/internal/storage/handover"
+	"kai/node/internal/storage/checkpoint"
 )
 
-// handoverFiles is one process's handover.Files. A loss of power brings back the last summary that was removed.
-type handoverFiles foundingFile
+// checkpointFiles is one process's checkpoint.Files. A loss of power brings back the last summary that was removed.
+type checkpointFiles foundingFile
 
 // keptFile is a file whose content outlasts its closing.
 type keptFile struct{ *scratchFile }
 
 func (keptFile) Close() error { return nil }
 
-func (h handoverFiles) with(use func(files map[string]keptFile) error) error {
+func (h checkpointFiles) with(use func(files map[string]keptFile) error) error {
 	h.disk.mu.Lock()
 	defer h.disk.mu.Unlock()
 	if !h.process.alive() || h.disk.failed {
 		return errDisk
 	}
-	return use(h.disk.handover)
+	return use(h.disk.checkpoint)
 }
 
-func (h handoverFiles) Create(name string) (handover.File, error) {
+func (h checkpointFiles) Create(name string) (checkpoint.File, error) {
 	fleet := h.process.machine.fleet
 	f := keptFile{&scratchFile{faults: fleet.CopyFaults}}
-	if name != handover.SummaryName {
+	if name != checkpoint.SummaryName {
 		fleet.count("files of a change log")
 	}
 	return f, h.with(func(files map[string]keptFile) error {
@@ -37,7 +37,7 @@ func (h handoverFiles) Create(name string) (handover.File, error) {
 	})
 }
 
-func (h handoverFiles) Open(name string) (handover.File, error) {
+func (h checkpointFiles) Open(name string) (checkpoint.File, error) {
 	var f keptFile
 	err := h.with(func(files map[string]keptFile) error {
 		if f = files[name]; f.scratchFile == nil {
@@ -48,9 +48,9 @@ func (h handoverFiles) Open(name string) (handover.File, error) {
 	return f, err
 }
 
-func (h handoverFiles) Remove(name string) error {
+func (h checkpointFiles) Remove(name string) error {
 	return h.with(func(files map[string]keptFile) error {
-		if name == handover.SummaryName {
+		if name == checkpoint.SummaryName {
 			h.disk.removedSummary = files[name]
 		}
 		delete(files, name)
@@ -58,7 +58,7 @@ func (h handoverFiles) Remove(name string) error {
 	})
 }
 
-func (h handoverFiles) Names() (names []string, err error) {
+func (h checkpointFiles) Names() (names []string, err error) {
 	err = h.with(func(files map[string]keptFile) error {
 		names = slices.Sorted(maps.Keys(files))
 		return nil
@@ -66,6 +66,6 @@ func (h handoverFiles) Names() (names []string, err error) {
 	return names, err
 }
 
-func (handoverFiles) Seal() error { return nil }
+func (checkpointFiles) NoteStoreFiles() error { return nil }
 
-func (h handoverFiles) Untouched() bool { return !h.disk.forgetful.Load() }
+func (h checkpointFiles) Untouched() bool { return !h.disk.forgetful.Load() }

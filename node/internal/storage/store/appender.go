@@ -8,9 +8,9 @@ import (
 	"kai/node/record"
 )
 
-// tail is the open end of the log: callers append entries to chunks in memory, in the place in the
+// appender is the open end of the log: callers append entries to chunks in memory, in the place in the
 // segment where the committer will write them.
-type tail struct {
+type appender struct {
 	s      *Store
 	mu     sync.Mutex
 	closed bool
@@ -59,27 +59,27 @@ type item struct {
 	balance balance
 }
 
-func (t *tail) init(s *Store) {
-	t.s, t.batch, t.other = s, &batch{}, &batch{}
-	t.noMark = entry{kind: kindMark, value: make([]byte, 16)}
+func (ap *appender) init(s *Store) {
+	ap.s, ap.batch, ap.other = s, &batch{}, &batch{}
+	ap.noMark = entry{kind: kindMark, value: make([]byte, 16)}
 }
 
 // append stages e; first says that the committer must be woken.
-func (t *tail) append(e *entry, done interface{ Committed(error) }) (first bool, err error) {
+func (ap *appender) append(e *entry, done interface{ Committed(error) }) (first bool, err error) {
 	fx := effectOf(e, done)
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
 	n := e.size()
-	first = len(t.batch.items) == 0
-	if err := t.admit(e, n, first); err != nil {
+	first = len(ap.batch.items) == 0
+	if err := ap.admit(e, n, first); err != nil {
 		return false, err
 	}
 	if first {
-		t.placeMark()
+		ap.placeMark()
 	}
-	a := t.book(e, fx)
-	r := t.place(e, n)
-	b := t.batch
+	a := ap.book(e, fx)
+	r := ap.place(e, n)
+	b := ap.batch
 	b.items = append(b.items, item{done, r, a, a.staged})
 	b.bytes += int64(n)
 	b.kept += int64(e.kept())
@@ -93,37 +93,39 @@ func (t *tail) append(e *entry, done interface{ Committed(error) }) (first bool,
 }
 
 // admit decides, before anything is changed, whether an entry of n bytes can be staged.
-func (t *tail) admit(e *entry, n int, first bool) error {
-	if err := t.s.failed(); err != nil {
+func (ap *appender) admit(e *entry, n int, first bool) error {
+	if err := ap.s.failed(); err != nil {
 		return err
 	}
-	if t.closed {
+	if ap.closed {
 		return ErrClosed
 	}
-	full := t.s.noSpace.Load()
+	full := ap.s.noSpace.Load()
 	// Meta entries are few and the consistency of reads hangs on them (fences): they may use the reserve. So may decisions about slots and
 	// configurations: else no new node could join, and take over what fills the disk.
 	// Purges give space back; but first they take some, so not all of the reserve is theirs. So do deletions, later, by purges, for which they must leave room.
-	if full && e.kind == kindRecord && !record.Internal(e.key) && !t.s.takesFull(e, n) || e.kind == kindPurge && t.s.scarce.Load() {
+	if full && e.kind == kindRecord && !record.Internal(e.key) && !ap.s.takesFull(e, n) ||
+		e.kind == kindPurge && ap.s.scarce.Load() {
 		return ErrFull
 	}
-	if e.kind != kindMeta && t.s.backlogged.Load() && t.s.opts.fds.isShort() {
+	if e.kind != kindMeta && ap.s.backlogged.Load() && ap.s.opts.fds.isShort() {
 		return ErrBusy // it would wait for the table, which waits for descriptors
 	}
 	// An entry that is larger than the queue would never find it empty enough while others write.
-	if !first && (t.batch.bytes+t.batch.kept >= t.s.opts.QueueBytes || len(t.batch.items) >= t.s.opts.QueueEntries) {
+	if !first && (ap.batch.bytes+ap.batch.kept >= ap.s.opts.QueueBytes ||
+		len(ap.batch.items) >= ap.s.opts.QueueEntries) {
 		return ErrBusy
 	}
 	// An empty segment takes a mark and whatever entry (place), so one spare is enough.
-	if t.off+markLen+int64(n)+endLen > t.seg.size && t.spare == nil {
-		signal(t.s.spareWake)
+	if ap.off+markLen+int64(n)+endLen > ap.seg.size && ap.spare == nil {
+		signal(ap.s.spareWake)
 		if full {
 			return ErrFull
 		}
 		return ErrBusy
 	}
 	// At most: one chunk closed by the mark, one by the entry, one by an end.
-	if t.s.window.slot(t.nextID+3).Load() != nil {
+	if ap.s.window.slot(ap.nextID+3).Load() != nil {
 		return ErrBusy
 	}
 	return nil
@@ -133,7 +135,7 @@ func (t *tail) admit(e *entry, n int, first bool) error {
 const repairAge = 10 * time.Second
 
 // takesFull reports whether a full disk takes a record of n bytes. It takes deletions, and some repairs: replicas that differ, each without room for what the
-// others have, could take no snapshot, and without one nothing that was deleted is forgotten. The tail is locked.
+// others have, could take no snapshot, and without one nothing that was deleted is forgotten. The appender is locked.
 func (s *Store) takesFull(e *entry, n int) bool {
 	if s.tight.Load() {
 		return false
@@ -150,92 +152,92 @@ func (s *Store) takesFull(e *entry, n int) bool {
 
 // place puts e where the log goes on, after an end and in the next segment if it must. One that has nothing
 // but a mark yet takes what is larger than a segment, too: its file becomes longer.
-func (t *tail) place(e *entry, n int) ref {
-	if t.off+int64(n)+endLen > t.seg.size && t.off > segmentHeaderLen+markLen {
-		t.write(&entry{kind: kindEnd}, endLen)
-		t.seg, t.off, t.spare = t.spare, segmentHeaderLen, nil
-		signal(t.s.spareWake)
+func (ap *appender) place(e *entry, n int) ref {
+	if ap.off+int64(n)+endLen > ap.seg.size && ap.off > segmentHeaderLen+markLen {
+		ap.write(&entry{kind: kindEnd}, endLen)
+		ap.seg, ap.off, ap.spare = ap.spare, segmentHeaderLen, nil
+		signal(ap.s.spareWake)
 	}
-	return t.write(e, n)
+	return ap.write(e, n)
 }
 
 // placeMark reserves the room of a batch's mark; the committer knows what to say there.
-func (t *tail) placeMark() {
-	t.place(&t.noMark, markLen)
-	c := t.chunk
-	t.batch.mark = run{c, c.used - markLen, c.used, t.seg, t.off - markLen}
+func (ap *appender) placeMark() {
+	ap.place(&ap.noMark, markLen)
+	c := ap.chunk
+	ap.batch.mark = run{c, c.used - markLen, c.used, ap.seg, ap.off - markLen}
 }
 
-func (t *tail) write(e *entry, n int) ref {
-	if need := n + e.kept(); t.chunk == nil || t.chunk.used+t.chunk.kept+need > len(t.chunk.buf) {
-		t.chunk = t.s.chunks.get(t.nextID, need)
-		t.s.window.slot(t.nextID).Store(t.chunk)
-		t.nextID++
+func (ap *appender) write(e *entry, n int) ref {
+	if need := n + e.kept(); ap.chunk == nil || ap.chunk.used+ap.chunk.kept+need > len(ap.chunk.buf) {
+		ap.chunk = ap.s.chunks.get(ap.nextID, need)
+		ap.s.window.slot(ap.nextID).Store(ap.chunk)
+		ap.nextID++
 	}
-	c, from := t.chunk, t.chunk.used
+	c, from := ap.chunk, ap.chunk.used
 	c.used += n
 	if e.omitted > 0 {
 		var room [record.Overhead + touchTrailerLen]byte
 		logged := c.keepWhole(e, room[:0])
 		e = &logged
 	}
-	e.put(c.buf[from:c.used], t.seg.seed, uint32(t.off))
-	b := t.batch
-	if last := len(b.runs) - 1; last >= 0 && b.runs[last].chunk == c && b.runs[last].seg == t.seg {
+	e.put(c.buf[from:c.used], ap.seg.seed, uint32(ap.off))
+	b := ap.batch
+	if last := len(b.runs) - 1; last >= 0 && b.runs[last].chunk == c && b.runs[last].seg == ap.seg {
 		b.runs[last].to = c.used
 	} else {
-		b.runs = append(b.runs, run{c, from, c.used, t.seg, t.off})
+		b.runs = append(b.runs, run{c, from, c.used, ap.seg, ap.off})
 	}
-	t.off += int64(n)
+	ap.off += int64(n)
 	return refOf(c, from)
 }
 
 // swap takes what is staged. The batch is the committer's until its next swap.
-func (t *tail) swap() *batch {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	b, next := t.batch, t.other
+func (ap *appender) swap() *batch {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	b, next := ap.batch, ap.other
 	clear(next.items) // holds on to no completion
 	clear(next.runs)
 	next.items, next.runs, next.bytes, next.meta = next.items[:0], next.runs[:0], 0, false
 	next.purges, next.kept = 0, 0
-	t.batch, t.other = next, b
+	ap.batch, ap.other = next, b
 	return b
 }
 
 // close refuses all later entries; what is staged stays.
-func (t *tail) close() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.closed = true
+func (ap *appender) close() {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	ap.closed = true
 }
 
 // setSpare gives the segment to go on in; false if there is one.
-func (t *tail) setSpare(seg *segment) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.spare != nil {
+func (ap *appender) setSpare(seg *segment) bool {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	if ap.spare != nil {
 		return false
 	}
-	t.spare = seg
+	ap.spare = seg
 	return true
 }
 
-func (t *tail) wantsSpare() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.spare == nil && !t.closed
+func (ap *appender) wantsSpare() bool {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	return ap.spare == nil && !ap.closed
 }
 
 // leave ends the chunk being filled, if all of it is published, and returns it; else nil. For the
 // committer.
-func (t *tail) leave() *chunk {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	c := t.chunk
+func (ap *appender) leave() *chunk {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	c := ap.chunk
 	if c == nil || c.published.Load() != int64(c.used) {
 		return nil
 	}
-	t.chunk = nil
+	ap.chunk = nil
 	return c
 }

@@ -1,4 +1,4 @@
-package handover
+package checkpoint
 
 import (
 	"os"
@@ -30,7 +30,7 @@ func stopped(t *testing.T) (data string) {
 		put(Sums, 2, []byte("second"))
 		put(Changes, 2, []byte("third"))
 	}))
-	check(t, d.Seal())
+	check(t, d.NoteStoreFiles())
 	return data
 }
 

@@ -10,24 +10,24 @@ import (
 
 	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/changelog"
-	"kai/node/internal/storage/handover"
+	"kai/node/internal/storage/checkpoint"
 )
 
-// changeFiles keeps the files of the change log among those of the handover.
+// changeFiles keeps the files of the change log among those of the checkpoint.
 type changeFiles struct {
-	handover.Files
+	checkpoint.Files
 	kept atomic.Bool // closing a file no longer removes it
 }
 
 type changeFile struct {
-	handover.File
+	checkpoint.File
 	in   *changeFiles
 	name string
 }
 
 func changeFileName(start int64) string { return fmt.Sprintf("changes-%016x", start) }
 
-func (c *changeFiles) wrap(open func(string) (handover.File, error), start int64) (changelog.File, error) {
+func (c *changeFiles) wrap(open func(string) (checkpoint.File, error), start int64) (changelog.File, error) {
 	name := changeFileName(start)
 	f, err := open(name)
 	if err != nil {
@@ -52,18 +52,18 @@ func (m *Member) scheduleKey() []byte {
 
 // takeOver gives the components of a data path that has not opened yet what the previous run has left for them.
 func (m *Member) takeOver(d *DataPath) {
-	files := m.o.Handover
+	files := m.o.Checkpoint
 	if files == nil {
 		return
 	}
 	previous, _ := m.store.Runs()
-	summary, err := handover.Take(files, previous)
+	summary, err := checkpoint.Take(files, previous)
 	if !m.store.CleanStop() {
 		summary = nil
 	}
 	used := []string{servedNote}
 	if d.changes != nil {
-		d.changes.ResumeFiles(summary.Item(handover.ChangeFiles, 0), func(start int64) (changelog.File, error) {
+		d.changes.ResumeFiles(summary.Item(checkpoint.ChangeFiles, 0), func(start int64) (changelog.File, error) {
 			used = append(used, changeFileName(start))
 			return d.changeFiles.wrap(files.Open, start)
 		})
@@ -79,15 +79,15 @@ func (m *Member) takeOver(d *DataPath) {
 	}
 	for p := range ring.Partition(d.Founding.Partitions) {
 		tally, exact := m.store.Tally(p)
-		if !exact || !d.Replica.Recall(p, summary.Item(handover.Sums, p), tally) {
+		if !exact || !d.Replica.Recall(p, summary.Item(checkpoint.Sums, p), tally) {
 			continue
 		}
-		if schedule, ok := bytes.CutPrefix(summary.Item(handover.PurgeSchedule, p), m.scheduleKey()); ok {
+		if schedule, ok := bytes.CutPrefix(summary.Item(checkpoint.PurgeSchedule, p), m.scheduleKey()); ok {
 			d.Repairer.ResumePurgeSchedule(p, schedule)
 		}
-		d.Continuous.ResumeJournal(p, summary.Item(handover.Journal, p))
+		d.Continuous.ResumeJournal(p, summary.Item(checkpoint.Journal, p))
 		if d.changes != nil {
-			d.changes.Resume(p, summary.Item(handover.Changes, p))
+			d.changes.Resume(p, summary.Item(checkpoint.Changes, p))
 		}
 	}
 }
@@ -95,12 +95,12 @@ func (m *Member) takeOver(d *DataPath) {
 // closeStore closes the store after all stages have stopped. If they did so without an error, it first leaves the next
 // run what that would otherwise have to read the data for.
 func (m *Member) closeStore(orderly bool) error {
-	d, files := m.built.Load(), m.o.Handover
+	d, files := m.built.Load(), m.o.Checkpoint
 	handsOver := orderly && d != nil && files != nil
 	var failure error
 	if handsOver {
 		_, run := m.store.Runs()
-		failure = handover.Write(files, run, func(put func(handover.Kind, ring.Partition, []byte)) {
+		failure = checkpoint.Write(files, run, func(put func(checkpoint.Kind, ring.Partition, []byte)) {
 			m.summarize(d, put)
 		})
 		d.changeFiles.kept.Store(failure == nil)
@@ -110,7 +110,7 @@ func (m *Member) closeStore(orderly bool) error {
 	}
 	err := m.store.Close()
 	if handsOver && failure == nil && err == nil {
-		failure = files.Seal()
+		failure = files.NoteStoreFiles()
 	}
 	if failure != nil {
 		m.log.Warn("cannot leave notes for the next start, which will scan the data instead", "error", failure)
@@ -118,21 +118,21 @@ func (m *Member) closeStore(orderly bool) error {
 	return err
 }
 
-func (m *Member) summarize(d *DataPath, put func(handover.Kind, ring.Partition, []byte)) {
+func (m *Member) summarize(d *DataPath, put func(checkpoint.Kind, ring.Partition, []byte)) {
 	if d.changes != nil {
-		put(handover.ChangeFiles, 0, d.changes.SaveFiles())
+		put(checkpoint.ChangeFiles, 0, d.changes.SaveFiles())
 	}
 	for p := range ring.Partition(d.Founding.Partitions) {
 		if !d.Table.Configuration(p).Has(m.self) {
 			continue
 		}
-		put(handover.Sums, p, d.Replica.Summary(p))
+		put(checkpoint.Sums, p, d.Replica.Summary(p))
 		if schedule := d.Repairer.PurgeSchedule(p); schedule != nil {
-			put(handover.PurgeSchedule, p, append(m.scheduleKey(), schedule...))
+			put(checkpoint.PurgeSchedule, p, append(m.scheduleKey(), schedule...))
 		}
-		put(handover.Journal, p, d.Continuous.SaveJournal(p))
+		put(checkpoint.Journal, p, d.Continuous.SaveJournal(p))
 		if d.changes != nil {
-			put(handover.Changes, p, d.changes.Save(p))
+			put(checkpoint.Changes, p, d.changes.Save(p))
 		}
 	}
 }

@@ -139,22 +139,22 @@ func loseTheLogWhileStopped(e *episode) error {
 	return e.recoverWithoutLoss()
 }
 
-var handoverStories = []struct {
+var checkpointStories = []struct {
 	mutant, symptom string
 	story           func(*episode) error
 }{
-	{"handover.Current", "wrong sums", crashAfterAnOrderlyRestart},
+	{"checkpoint.Current", "wrong sums", crashAfterAnOrderlyRestart},
 	{"continuous.JournalWithMark", notLinearizable, loseTheLogWhileStopped},
 }
 
-func TestHandover(t *testing.T) {
-	for _, s := range handoverStories {
+func TestCheckpoint(t *testing.T) {
+	for _, s := range checkpointStories {
 		t.Run(s.mutant, func(t *testing.T) { tell(t, quietRestarts, s.story) })
 	}
 }
 
-func TestHandoverMutants(t *testing.T) {
-	for _, s := range handoverStories {
+func TestCheckpointMutants(t *testing.T) {
+	for _, s := range checkpointStories {
 		t.Run(s.mutant, func(t *testing.T) { catchForced(t, s.symptom, quietRestarts, s.story, s.mutant) })
 	}
 }

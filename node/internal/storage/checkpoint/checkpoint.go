@@ -1,7 +1,7 @@
-// Package handover passes what a node knows about its data from an orderly stop to the next start, which then need not
-// read the data again. Nothing here is durable or required: a start scans for whatever it does not find, or cannot
+// Package checkpoint passes what a node knows about its data from an orderly stop to the next start, which then need
+// not read the data again. Nothing here is durable or required: a start scans for whatever it does not find, or cannot
 // trust. See DESIGN.md.
-package handover
+package checkpoint
 
 import (
 	"bufio"
@@ -30,9 +30,9 @@ type Files interface {
 	Open(name string) (File, error)
 	Remove(name string) error
 	Names() ([]string, error)
-	// Seal is called when the store has closed.
-	Seal() error
-	// Untouched reports whether this process has found the store's files as they were at the last Seal.
+	// NoteStoreFiles is called when the store has closed.
+	NoteStoreFiles() error
+	// Untouched reports whether this process has found the store's files as they were at the last NoteStoreFiles.
 	Untouched() bool
 }
 
