@@ -159,7 +159,7 @@ func playBaseCrashes(t *testing.T, seed uint64) (dissolved int64, err error) {
 
 // live opens the store, checks what it has recovered, and works until the power fails.
 func (sim *baseSimulation) live() error {
-	s, err := openStore(withBases(Options{Disk: sim.disk, Table: sim.table}))
+	s, err := openAfterCrash(withBases(Options{Disk: sim.disk, Table: sim.table}))
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func losePowerAfterEachRow(t *testing.T) error {
 // recovers opens a store and collects its garbage. Each key must then be at least as new as given, and no file may
 // count more live bytes than it has.
 func recovers(opts Options, least map[string]uint64) error {
-	s, err := openStore(opts)
+	s, err := openAfterCrash(opts)
 	if err != nil {
 		return err
 	}

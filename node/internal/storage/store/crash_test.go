@@ -215,7 +215,7 @@ func crashes(t *testing.T, seed uint64, interval bool) {
 	var least int64
 	for life := range 8 {
 		opts.Disk, opts.Table, opts.BootID = disk, table, strconv.Itoa(life)
-		s, err := openStore(opts)
+		s, err := openAfterCrash(opts)
 		if err != nil {
 			t.Fatalf("life %d: %v", life, err)
 		}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -111,6 +112,17 @@ func withHooks(o *Options) *Options {
 }
 
 func openStore(o Options) (*Store, error) { return Open(*withHooks(&o)) }
+
+// openAfterCrash fails if the start has to repair anything, which would hide a fault in what a crash leaves.
+func openAfterCrash(o Options) (*Store, error) {
+	var warnings bytes.Buffer // nothing else logs before Run
+	o.Logger = slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	s, err := openStore(o)
+	if err == nil && warnings.Len() > 0 {
+		return nil, errors.Join(fmt.Errorf("a start after a crash warns: %s", &warnings), s.Close())
+	}
+	return s, err
+}
 
 // watchDamage takes on the repair of s as a node does, and counts the reports.
 func watchDamage(s *Store) *atomic.Int64 {

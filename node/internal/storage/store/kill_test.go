@@ -184,7 +184,7 @@ func TestStartsAreKilled(t *testing.T) {
 					}
 				}
 				opts.Disk, opts.Table = disk, table
-				s, err = openStore(opts)
+				s, err = openAfterCrash(opts)
 				if err != nil {
 					t.Fatal(err)
 				}
