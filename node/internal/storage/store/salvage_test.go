@@ -436,17 +436,20 @@ func failureAfterTheReplay(t *testing.T) error {
 	}
 	base := v.files("base/*.base")[0]
 	v.must(errors.Join(os.Remove(base), os.Symlink(base, base)))
-	var blobBytes [2]int
-	for i := range blobBytes {
+	var stored [2]int
+	for i := range stored {
 		if v.open() == nil {
 			t.Fatal(errors.Join(errors.New("the store opens"), v.Close()))
 		}
-		for _, content := range contentsOfFiles(t, filepath.Join(v.dir, "blobs")) {
-			blobBytes[i] += len(content)
+		for _, name := range slices.Concat(v.files("blobs/*"), v.files("table/*.sst")) {
+			info, err := os.Stat(name)
+			v.must(err)
+			stored[i] += int(info.Size())
 		}
 	}
-	if blobBytes[0] == 0 || blobBytes[1] != blobBytes[0] {
-		return fmt.Errorf("the failed starts leave %d bytes in blob files", blobBytes)
+	// A start without rows still leaves a small table file. The small values alone have 20*30 bytes.
+	if stored[0] == 0 || stored[1]-stored[0] >= 20*30 {
+		return fmt.Errorf("the failed starts leave %d bytes in blob files and table files", stored)
 	}
 	v.must(os.Remove(base))
 	exported, _ := readOffline(t, v.dir)
