@@ -328,7 +328,7 @@ func (f *Fence) Observe(p ring.Partition, s record.Stamp) bool {
 		return true
 	}
 	switch now := f.now(); {
-	case t <= record.Ticks(now):
+	case t < record.Ticks(now): // a stamp of the present tick might not be higher
 	case follows(now, 0, t):
 		raiseTo(&f.seen, t)
 	case follows(now, max(last, f.durable.Load()), t):

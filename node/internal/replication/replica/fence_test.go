@@ -187,6 +187,21 @@ func TestBusyNodeStaysWithTheClock(t *testing.T) {
 	}
 }
 
+func TestObserveAStampOfThePresent(t *testing.T) {
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	f, err := OpenFence(newDisk(), func() time.Time { return now })
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen := record.NewStamp(record.Ticks(now), 1)
+	if !f.Observe(0, seen) {
+		t.Fatal("the stamp is refused")
+	}
+	if next, _ := f.TryNext(0, 0); next <= seen {
+		t.Errorf("stamp %d is not above %d", next, seen)
+	}
+}
+
 func TestObserve(t *testing.T) {
 	r := newRig(t, newDisk())
 	r.fence.Observe(0, ballot(1000).Stamp)
