@@ -106,30 +106,3 @@ func checkFailedLaunches(t *testing.T, script string) {
 		}
 	}
 }
-
-// checkReleasedImage runs the script's verdict for an image that lacks kai settled.
-func checkReleasedImage(t *testing.T, script string) {
-	function := regexp.MustCompile(`(?ms)^settled\(\) \{$.*?^\}$`).FindString(script)
-	const whole = `{"ready": true, "cluster": {"id": "c", "quorum": "3:2:2"}, "under_replicated": {"partitions": 0},
-		"transfer": {"moving": 0, "planned": 0}, "nodes": [{"state": "alive"}, {"state": "alive"}, {"state": "alive"}]}`
-	for change, want := range map[string]string{
-		`.`:                                "0",
-		`empty`:                            "3", // the node does not answer
-		`.transfer.moving = 1`:             "5",
-		`.transfer.planned = 1`:            "5",
-		`.nodes[1].state = "joining"`:      "5",
-		`.under_replicated.partitions = 1`: "5",
-		`.ready = false`:                   "6",
-
-		`.under_replicated.partitions = 1 | del(.nodes[0])`:                 "0", // too few nodes for all replicas
-		`.ready = false | .cluster.id = ""`:                                 "3",
-		`.ready = false | .cluster.id = "" | .lifecycle.state = "resuming"`: "6",
-	} {
-		docker := `[ "$4" = status ] || exit 2; echo '` + whole + `' | jq '` + change + `'`
-		root, _, err := run(t, function+"\nsettled; printf $? >/etc/kai/code", map[string]string{"docker": docker})
-		check(t, err)
-		if got := read(t, filepath.Join(root, "etc/kai/code")); got != want {
-			t.Errorf("%s: the verdict is %s, want %s", change, got, want)
-		}
-	}
-}

@@ -36,8 +36,7 @@ func checkUserData(t *testing.T, p plan) {
 	for disk, n := range map[string]int{"volume": 1, "instance_store": 3} {
 		ask := kai + ` "$@" --admin ` + singleNode(t, kai, n)
 		start(t, kai, ask, script(disk, "main"), "main", "900s")
-		// As an image up to 0.5.0, which lacks the command.
-		start(t, kai, `[ "$1" != settled ] || exit 2; `+ask, script(disk, "spot"), "spot", "100s")
+		start(t, kai, ask, script(disk, "spot"), "spot", "100s")
 	}
 	main := script("volume", "main")
 
@@ -51,7 +50,6 @@ func checkUserData(t *testing.T, p plan) {
 
 	checkFailedLaunches(t, main)
 	checkLaunchHook(t, main)
-	checkReleasedImage(t, main)
 	checkFullDisks(t, main)
 
 	_, called, _ := run(t, main, map[string]string{"blkid": "echo formatted", "systemctl": "exit 1"})

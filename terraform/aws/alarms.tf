@@ -1,5 +1,5 @@
-# CloudWatch alarms. Those in local.verdicts cover whatever kai doctor finds. The others fire sooner, cover what no
-# running node can report, or serve images up to 0.6.0, which log no verdict.
+# CloudWatch alarms. Those in local.verdicts cover whatever kai doctor finds. The others fire sooner, or cover what
+# no running node can report.
 
 locals {
   load_balancer = { LoadBalancer = aws_lb.kai.arn_suffix, TargetGroup = aws_lb_target_group.kai.arn_suffix }

@@ -15,7 +15,7 @@ drainOnScaleIn: true
 rolloutOnUpgrade: true
 # The time after which each of these Jobs fails. Give Helm a --timeout that is at least as long.
 hookTimeoutSeconds: 1800
-# The image of these Jobs, if not the nodes'. Release 0.3.0 can neither replace pods nor count Pending ones.
+# The image of these Jobs, if not the nodes'.
 hookImage: ""
 
 secret:

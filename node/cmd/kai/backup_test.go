@@ -115,27 +115,6 @@ func TestCreateIsOfTheNodes(t *testing.T) {
 	}
 }
 
-// A node of an earlier build tells neither its time nor its key. Who upgrades takes a snapshot first.
-func TestCreateOfAnEarlierBuild(t *testing.T) {
-	dir := usedDirectory(t)
-	url := "file://" + dir
-	environ := map[string]string{"KAI_BACKUP_KEY": base64.StdEncoding.EncodeToString(make([]byte, backup.KeySize))}
-	server := httptest.NewServer(web.Handler(source{status: console.Status{Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: url}}}))
-	defer server.Close()
-	if code, _, errs := command(t, environ, nil, "backup", "create", "--name", "one", "--url", url, "--admin", server.Listener.Addr().String(), "--wait", "1ms"); code != exitFailure {
-		t.Fatalf("%d %s", code, errs)
-	}
-	b, err := node.OpenBucket(t.Context(), node.Config{}, url, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
-	key, err := backup.NewKey(make([]byte, backup.KeySize))
-	if all, err2 := backup.List(t.Context(), b); err != nil || err2 != nil || len(all) != 1 || all[0].Key != key.ID() || time.Since(all[0].Cut) > time.Minute {
-		t.Errorf("%+v, %v, %v", all, err, err2)
-	}
-}
-
 func TestCreateTwice(t *testing.T) {
 	dir := t.TempDir()
 	takeSnapshot(t, dir, "c", "one")

@@ -107,9 +107,6 @@ func damageError(v backupctl.Verification) error {
 	if v.Reported {
 		repair = "run kai backup create, which no longer reuses these objects"
 	}
-	if !v.Exact { // written by nodes that ignore damage reports
-		repair += " (if the nodes run an older build, delete the listed packs first)"
-	}
 	return fmt.Errorf("snapshot %s is damaged: %s missing or corrupt%s. To get an intact snapshot from a running "+
 		"cluster, %s", v.Snapshot, number(len(damage(v.Faults)), "object is", "objects are"), impact, repair)
 }

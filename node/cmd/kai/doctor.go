@@ -92,25 +92,18 @@ func (a app) diagnose(ctx context.Context, client console.Client, timeout time.D
 	}
 }
 
-// askHealth returns the node's verdict. For a node of an earlier release, it derives one from the node's status.
+// askHealth returns the node's verdict.
 func askHealth(ctx context.Context, client console.Client, timeout time.Duration) (console.Health, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	h, err := client.Health(ctx)
 	switch {
-	case err == nil && h.Verdict == "":
+	case err != nil:
+		return h, err
+	case h.Verdict == "":
 		return h, fmt.Errorf("%s returned no verdict: check that this is the admin port of a node", client.Addr)
-	case err == nil:
-		return health.Sanitize(h), nil
-	case errors.Is(err, console.ErrUnreachable) || errors.Is(err, console.ErrRefused):
-		return h, err
 	}
-	status, statusErr := client.Status(ctx)
-	if statusErr != nil || status.NodeID == "" || status.Security != nil { // not a node of an earlier release
-		return h, err
-	}
-	settings, err := client.Settings(ctx)
-	return health.AssessStatus(status, settings), err
+	return health.Sanitize(h), nil
 }
 
 // verdictFacts returns the lines of kai status for a verdict, if there is one.

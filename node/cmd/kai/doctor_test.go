@@ -110,22 +110,3 @@ func TestDoctorWaitsForTheBucketProbe(t *testing.T) {
 		t.Errorf("got %d:\n%s", code, out)
 	}
 }
-
-func TestDoctorJudgesAnEarlierReleaseByItsStatus(t *testing.T) {
-	addr := serveJSON(t, map[string]func() any{
-		"/api/config": func() any { return []console.Setting{{Name: "KAI_BOOTSTRAP_EXPECT", Value: "3"}} },
-		"/api/status": func() any {
-			return console.Status{
-				NodeID: "a", Ready: true, Cluster: console.Cluster{ID: "id", Quorum: "3:2:2", Partitions: 8},
-				Nodes: []console.Node{{ID: "a", Alive: true, Partitions: 8}, {ID: "b", Alive: true, Partitions: 8},
-					{ID: "c", Partitions: 8}},
-				Links: []console.Link{{Node: "b", Up: true}}, UnderReplicated: console.UnderReplicated{Partitions: 8},
-			}
-		},
-	})
-	code, out, _ := command(t, nil, nil, "doctor", "--admin", addr)
-	if code != exitFailure || !strings.Contains(out, "under-replicated because 1 node is down") ||
-		!strings.Contains(out, "too old") {
-		t.Errorf("got %d:\n%s", code, out)
-	}
-}

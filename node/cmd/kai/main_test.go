@@ -159,7 +159,11 @@ func (s source) Ready() (bool, []string)           { return s.ready || len(s.rea
 func TestStatusAndHealthcheck(t *testing.T) {
 	s := source{reasons: []string{"waiting for 3 nodes, 2 are here"}, status: console.Status{
 		NodeID: "aa", Version: "v1", Cluster: console.Cluster{Name: "kai", Founding: "founded", Quorum: "3:2:2", Partitions: 64, VNodes: 8},
-		Nodes:            []console.Node{{ID: "aa", Alive: true, Zone: "z1", Partitions: 64}, {ID: "bb", Partitions: 64, PeerAddr: "10.0.0.2:2"}, {ID: "cc", State: console.NodeFull, Alive: true, Zone: "z2"}},
+		Nodes: []console.Node{
+			{ID: "aa", State: console.NodeAlive, Alive: true, Zone: "z1", Partitions: 64},
+			{ID: "bb", State: console.NodeDead, Partitions: 64, PeerAddr: "10.0.0.2:2"},
+			{ID: "cc", State: console.NodeFull, Alive: true, Zone: "z2"},
+		},
 		UnderReplicated:  console.UnderReplicated{Partitions: 64, Reason: "2 nodes, N is 3"},
 		Store:            console.Store{Durability: "always", DiskBytes: 3 << 20, CacheHits: 1, CacheMisses: 1},
 		Links:            []console.Link{{Node: "bb"}},

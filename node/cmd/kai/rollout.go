@@ -22,8 +22,7 @@ const (
 	podSettledTimeout = 10 * time.Second
 )
 
-// rolloutCommand takes no flag but --version, which every release knows. A release without this command then prints
-// its version and exits with 0, so the chart's Job does not fail the upgrades of those who still run it.
+// rolloutCommand accepts --version because the chart of 0.7.0 passes it.
 func (a app) rolloutCommand() *cobra.Command {
 	var printVersion bool
 	cmd := &cobra.Command{
@@ -82,16 +81,14 @@ func (a app) isIdle(ctx context.Context, addr string) bool {
 	return err == nil && status.Lifecycle.State == string(lifecycle.Joining) && status.Cluster.ID == ""
 }
 
-// whyUnsettled returns nil if the node at an admin address reports that its cluster has settled. So it does for a
-// release without that verdict, whose readiness has to suffice.
+// whyUnsettled returns nil if the node at an admin address reports that its cluster has settled.
 //
-// The request uses no token and no TLS, because the rollout may be changing either. The route needs neither, so only a
-// node that lacks it asks for credentials.
+// The request uses no token and no TLS, because the rollout may be changing either. The route needs neither.
 func whyUnsettled(ctx context.Context, addr string) error {
 	s, err := within(ctx, podSettledTimeout, console.Client{Addr: addr}.Settled)
 	switch {
-	case errors.Is(err, errors.ErrUnsupported), errors.Is(err, console.ErrDenied):
-		return nil
+	case errors.Is(err, errors.ErrUnsupported):
+		return err
 	case err != nil:
 		return fmt.Errorf("%w; check that network policies let this Job reach the admin port", err)
 	case s.Reason == console.UnsettledBucket:

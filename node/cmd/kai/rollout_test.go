@@ -36,7 +36,7 @@ func TestOnlyANodeWithoutAClusterIsIdle(t *testing.T) {
 	}
 }
 
-func TestRolloutWaitsForEveryNodeThatHasAVerdict(t *testing.T) {
+func TestRolloutWaitsForEveryNodeToSettle(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		code  int
@@ -47,9 +47,7 @@ func TestRolloutWaitsForEveryNodeThatHasAVerdict(t *testing.T) {
 		{"unsettled", http.StatusServiceUnavailable, `{"reason": "moving"}`, true},
 		{"a short answer", http.StatusOK, `{"settled": tr`, true},
 		{"a proxy's failure", http.StatusBadGateway, "", true},
-		{"release 0.5.0", http.StatusNotFound, "", false},
-		{"release 0.5.0 with tokens", http.StatusUnauthorized, `{"error": "no token"}`, false},
-		{"release 0.5.0 with TLS", http.StatusBadRequest, `{"error": "use TLS"}`, false},
+		{"no verdict", http.StatusNotFound, "", true},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(tt.code)

@@ -11,7 +11,7 @@ import (
 	"kai/node/internal/cli/kube"
 )
 
-// setVariable names the StatefulSet in the chart's Job. It is not a flag, because the Job also runs release 0.3.0.
+// setVariable names the StatefulSet in the chart's Job.
 const setVariable = "STATEFULSET_NAME"
 
 // currentReplicas asks Kubernetes for the number of pods, which unlike DNS includes Pending ones. known is false

@@ -51,9 +51,6 @@ the node responds; use "kai healthcheck" to test readiness.`,
 // printStatus prints the facts in first before those of s. details may be empty.
 func (a app) printStatus(s console.Status, details []console.NodeDetail, first ...[2]string) {
 	p, now := a.printer().named(namesOf(s.Nodes)), s.Now // this machine's clock may be wrong
-	if now.IsZero() {                                    // a node of an earlier build
-		now = time.Now()
-	}
 	c := s.Cluster
 	readiness := p.good("ready")
 	switch why := strings.Join(s.Reasons, "; "); {
@@ -68,12 +65,11 @@ func (a app) printStatus(s console.Status, details []console.NodeDetail, first .
 		{"quorum", fmt.Sprintf("%s (N:R:W), %d partitions, %d vnodes per node", c.Quorum, c.Partitions, c.VNodes)},
 		{"under-replicated", p.underReplicated(s.UnderReplicated)},
 	}
-	if state := s.Lifecycle.State; state != "" { // earlier releases report none
-		if s.Lifecycle.Reason != "" {
-			state += ": " + s.Lifecycle.Reason
-		}
-		facts = slices.Insert(facts, 1, [2]string{"state", state})
+	state := s.Lifecycle.State
+	if s.Lifecycle.Reason != "" {
+		state += ": " + s.Lifecycle.Reason
 	}
+	facts = slices.Insert(facts, 1, [2]string{"state", state})
 	if s.Loading != nil {
 		facts = append(facts, [2]string{"loading", loadingLine(*s.Loading)})
 	}
@@ -106,26 +102,13 @@ func (a app) printStatus(s console.Status, details []console.NodeDetail, first .
 	p.facts(append(first, facts...))
 	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT", "NAME"}}
 	for _, n := range s.Nodes {
-		state := p.state(console.RingNode{State: stateOf(n)}, now) + p.troubles(n, details)
+		state := p.state(console.RingNode{State: n.State}, now) + p.troubles(n, details)
 		rows = append(rows, []string{n.ID, state, orDash(n.Zone), slot(n.Slot), fmt.Sprint(n.Partitions),
 			fmt.Sprint(n.Favoured), orDash(n.PeerAddr), p.link(s, n.ID),
 			orDash(n.Version), fmt.Sprint(n.Boot), nameCell(n.Name)})
 	}
 	p.line("")
 	p.table(rows)
-}
-
-// stateOf is a node's state, also if one of an earlier build tells, which has no word for it.
-func stateOf(n console.Node) string {
-	switch {
-	case n.State != "":
-		return n.State
-	case !n.Alive:
-		return console.NodeDead
-	case n.Draining:
-		return console.NodeDraining
-	}
-	return console.NodeAlive
 }
 
 // zoned counts the live nodes that have a zone, and those that have none.
@@ -171,9 +154,6 @@ func loadingLine(l console.Loading) string {
 
 // moving says in a line what moves, at which rate, and for how long.
 func moving(s console.Status) string {
-	if s.Moving > 0 && s.Transfer.Moving+s.Transfer.Planned == 0 { // a node of an earlier build
-		return fmt.Sprintf("%d partitions", s.Moving)
-	}
 	return strings.Join(transferLines(s.Transfer), "; ")
 }
 

@@ -57,8 +57,7 @@ spec:
       containers:
         - name: rollout
           image: {{ include "kai.hookImage" . }}
-          # Release 0.3.0 lacks the command. With --version it succeeds and leaves the pods to the rollout script.
-          args: [rollout, {{ quote $name }}, {{ $timeout }}s, --version]
+          args: [rollout, {{ quote $name }}, {{ $timeout }}s]
           envFrom: # the admin port's credentials, to ask an unready node whether it is at work
             - configMapRef: { name: {{ $name }} }
             - secretRef: { name: {{ include "kai.secret" . | quote }}, optional: true }

@@ -91,8 +91,7 @@ func TestRolloutStopsOnePodAtATime(t *testing.T) {
 		{set: two, pods: "old old new:unready"},
 		{set: two, pods: "old old new"}, // within minReadySeconds
 		{set: all, pods: "old old new", verdict: "exit 5"},
-		{set: all, pods: "old old new", verdict: "exit 1"},                  // kubectl fails
-		{set: all, pods: "old old new", verdict: "exit 2", evicts: "kai-1"}, // a release without the command
+		{set: all, pods: "old old new", verdict: "exit 1"}, // kubectl fails
 		{set: all, pods: "old old new", verdict: wrongBucket, evicts: "kai-1"},
 		{set: all, pods: "old new new", verdict: wrongBucket},
 		{set: all, pods: "old new new", evicts: "kai-0"},

@@ -69,9 +69,6 @@ func (c Controller) PlanRestore(ctx context.Context, opts RestoreOptions) (*Rest
 	if st.Cluster.ID == "" && len(st.Reasons) > 0 { // after a total loss, the reasons name the next step
 		return nil, fmt.Errorf("node %s has no cluster to restore into: %s", st.NodeID, strings.Join(st.Reasons, "; "))
 	}
-	if err := c.checkSupported(ctx, st, opts.RestoreOptions); err != nil {
-		return nil, err
-	}
 	keepDeleted := opts.Mode == console.RestoreMerge && !opts.Older
 	plan := &RestorePlan{contents: from, opts: opts, unpin: func() {}}
 	// Pin before checking that m is the newest: nodes learn of a newer snapshot before they read the pins.
@@ -117,21 +114,6 @@ func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (cont
 		return contents{}, err
 	}
 	return contents{Manifest: point.Base, point: point}, c.checkReachable(point, asleep, opts.Partial)
-}
-
-// checkSupported sends an empty request, so that a node without the route gets a clear error.
-func (c Controller) checkSupported(ctx context.Context, st console.Status, opts console.RestoreOptions) error {
-	if !opts.DryRun && opts.Mode != console.RestoreMissing {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	_, err := c.Client(c.Admin).RestoreWith(ctx, nil, opts)
-	if err == nil || errors.Is(err, console.ErrRefused) || errors.Is(err, console.ErrUnreachable) {
-		return err
-	}
-	return fmt.Errorf("node %s does not support --dry-run or --missing, and nothing was written: upgrade it, "+
-		"or name an upgraded node with --admin", st.NodeID)
 }
 
 // pin keeps m from being pruned and later tombstones from being purged. Read-only credentials cannot pin, which is

@@ -28,19 +28,6 @@ func (f *fixture) restore(opts RestoreOptions) (RestoreResult, error) {
 	return f.ctl.Restore(f.t.Context(), plan)
 }
 
-func TestNewOptionsWriteNothingOnReleasedNodes(t *testing.T) {
-	f := newFixture(t, nil)
-	f.take("one")
-	for _, opts := range []console.RestoreOptions{
-		{Mode: console.RestoreMissing}, {Mode: console.RestoreOverwrite, DryRun: true},
-	} {
-		_, err := f.restore(RestoreOptions{RestoreOptions: opts})
-		if _, restores := f.observed(); err == nil || !strings.Contains(err.Error(), "upgrade") || restores > 0 {
-			t.Errorf("%+v: %v, after %d restore requests", opts, err, restores)
-		}
-	}
-}
-
 func TestSelectionThatMatchesNothing(t *testing.T) {
 	f := newFixture(t, nil)
 	f.take("one")

@@ -191,7 +191,7 @@ func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
 	return phaseReadBack, nil
 }
 
-// readBack reads the whole snapshot. It does not rely on the nodes' checks, which older builds lack.
+// readBack reads the whole snapshot. It does not rely on the nodes' checks.
 func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
 	began := time.Now()
 	s.count, err = s.verifyFinal(ctx)

@@ -136,7 +136,7 @@ type conn struct {
 	release func() bool
 	r       *bufio.Reader
 	w       *bufio.Writer
-	reads   readMode
+	bulk    bool // kai_bulk has been sent
 	// progressed means that the current attempt has done part of its work.
 	progressed bool
 }
@@ -174,7 +174,7 @@ func (c *conn) open(ctx context.Context) error {
 		return fmt.Errorf("%w at %s: %w", ErrUnreachable, c.server.Addr, err)
 	}
 	c.nc, c.release = nc, context.AfterFunc(ctx, func() { nc.Close() })
-	c.reads = readsUnknown
+	c.bulk = false
 	c.r.Reset(c)
 	c.w.Reset(c)
 	if c.server.TLS != nil {

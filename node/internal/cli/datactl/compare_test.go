@@ -290,22 +290,15 @@ func TestCompareFailsOnDoubt(t *testing.T) {
 }
 
 func TestCompareNeverReliesOnOneReplica(t *testing.T) {
-	for _, knowsBulk := range []bool{true, false} {
-		kai, nearest := newStore("a=1"), true
-		kai.before = func(words []string) string {
-			switch {
-			case words[0] == "kai_bulk" && !knowsBulk:
-				return "ERROR\r\n"
-			case words[0] == "kai_bulk":
-				nearest = false
-			case words[0] == "mg" && nearest && !slices.Contains(words, "R-1"):
-				t.Errorf("one replica may answer %q", words)
-			}
-			return ""
+	kai, nearest := newStore("a=1"), true
+	kai.before = func(words []string) string {
+		if nearest = nearest && words[0] != "kai_bulk"; nearest && words[0] == "mg" {
+			t.Errorf("one replica may answer %q", words)
 		}
-		got, _, err := compare(t, kai.serve(t, kaiStats), nil, newStore("a=1").serve(t, memcachedStats))
-		if got != "" || err != nil {
-			t.Errorf("got %q, %v", got, err)
-		}
+		return ""
+	}
+	got, _, err := compare(t, kai.serve(t, kaiStats), nil, newStore("a=1").serve(t, memcachedStats))
+	if got != "" || err != nil {
+		t.Errorf("got %q, %v", got, err)
 	}
 }

@@ -31,7 +31,7 @@ func (s Server) matching(ctx context.Context, p *pacer, prefix string, yield fun
 }
 
 // AnnounceDeletion has the server audit a deletion of so many keys, and returns the time for a restore that undoes it.
-// That is empty if the server lacks the command, as memcached and release 0.3.0 do.
+// That is empty if the server lacks the command, as memcached does.
 func (s Server) AnnounceDeletion(ctx context.Context, prefix string, keys int64) (restoreTime string, err error) {
 	c, err := s.dial(ctx)
 	if err != nil {

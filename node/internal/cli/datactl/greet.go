@@ -55,7 +55,7 @@ func (s Server) Greet(ctx context.Context) (Server, error) {
 	defer c.close()
 	err = c.retry(ctx, func() (err error) {
 		if s.traits, err = c.readTraits(); err == nil && s.isKai && s.User != "" {
-			s.allowance, err = c.findAllowance(ctx)
+			s.allowance, err = c.askBulk()
 		}
 		return s.diagnose(ctx, err)
 	})

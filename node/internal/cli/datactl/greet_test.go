@@ -104,7 +104,7 @@ func TestAFailedListingGivesItsCause(t *testing.T) {
 	} {
 		err := serve(t, func([]string) string { return reply + "\r\n" }).Keys(t.Context(), "", nil)
 		text := fmt.Sprint(err)
-		if !strings.Contains(text, want) || strings.Contains(text, "upgraded") != (want == "without -X") ||
+		if !strings.Contains(text, want) || strings.Contains(text, "listing needs") != (want == "without -X") ||
 			strings.Contains(text, "kai status") ||
 			errors.Is(err, ErrNotReady) != strings.Contains(reply, "bootstrap") {
 			t.Errorf("%s: got %v, want %q", reply, err, want)

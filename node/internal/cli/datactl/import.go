@@ -107,15 +107,9 @@ func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imp
 			return Imported{}, err
 		}
 	}
-	if o.Missing && o.From.isMemcached() {
-		known, err := s.knowsMeta(ctx)
-		if err != nil {
-			return Imported{}, err
-		}
-		if known {
-			im.mode, im.origin = storeAddForToken, &origin{reader: Reader{o.From.unconnected()}}
-			defer im.origin.reader.Close()
-		}
+	if o.Missing && o.From.isMemcached() && s.isKai {
+		im.mode, im.origin = storeAddForToken, &origin{reader: Reader{o.From.unconnected()}}
+		defer im.origin.reader.Close()
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	queues := make([]chan batch, s.allowance.senders())

@@ -27,23 +27,6 @@ type added struct {
 	token string
 }
 
-// knowsMeta reports whether s is a node that has the meta commands, which release 0.1.0 lacks.
-func (s Server) knowsMeta(ctx context.Context) (known bool, err error) {
-	if !s.isKai {
-		return false, nil
-	}
-	c := s.unconnected()
-	defer c.close()
-	err = c.retry(ctx, func() error {
-		line, err := c.ask("mn")
-		if known = string(line) == "MN"; err != nil || known || refusesCommand(line) {
-			return err
-		}
-		return &ReplyError{string(line)}
-	})
-	return known, err
-}
-
 // followDeletions deletes from the target those of the records whose keys the origin no longer has.
 func (o *origin) followDeletions(ctx context.Context, target *conn, records []added) error {
 	gone, err := o.lacks(ctx, records)

@@ -82,17 +82,3 @@ func TestImportLeavesExpiryToTheCluster(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-func TestImportMissingWithoutMetaCommands(t *testing.T) {
-	kai := newStore()
-	kai.before = func(words []string) string {
-		if words[0] == "mn" || words[0] == "ms" {
-			return "ERROR\r\n"
-		}
-		return ""
-	}
-	err := importMissing(t, newStore("k=old"), kai, 0)
-	if got, _ := kai.get("k"); err != nil || got.value != "old" {
-		t.Errorf("got %q, %v", got.value, err)
-	}
-}

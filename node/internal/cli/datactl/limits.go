@@ -48,32 +48,28 @@ func (a allowance) senders() int {
 	return min(max(1, a.requests/requestsPerConn), a.share())
 }
 
-// askBulk makes the connection read from a quorum, and returns its allowance. known is false for releases up to 0.4.0.
-func (c *conn) askBulk() (a allowance, known bool, err error) {
+// askBulk makes the connection read from a quorum, and returns its allowance.
+func (c *conn) askBulk() (a allowance, err error) {
 	line, err := c.ask("kai_bulk")
-	if err != nil || string(line) == "ERROR" {
-		return a, false, err
-	}
-	if _, err := fmt.Sscanf(string(line), "OK %d %d", &a.connections, &a.requests); err != nil {
-		return a, false, &ReplyError{string(line)}
-	}
-	return a, true, nil
-}
-
-// findAllowance asks for the user's limits. A node that cannot report them shows how many connections it accepts.
-func (c *conn) findAllowance(ctx context.Context) (allowance, error) {
-	a, known, err := c.askBulk()
-	if known || err != nil {
+	if err != nil {
 		return a, err
 	}
-	for open := 1; open < 2*importConns; open++ {
-		another := c.server.unconnected()
-		if another.connect(ctx) != nil {
-			return allowance{connections: open}, nil
-		}
-		defer another.close()
+	if string(line) == "ERROR" {
+		return a, fmt.Errorf("%s runs a release that is too old for this command; use its own kai", c.server.Addr)
 	}
+	if _, err := fmt.Sscanf(string(line), "OK %d %d", &a.connections, &a.requests); err != nil {
+		return a, &ReplyError{string(line)}
+	}
+	c.bulk = true
 	return a, nil
+}
+
+// requireQuorum keeps the connection's reads from relying on one replica.
+func (c *conn) requireQuorum() (err error) {
+	if c.server.isKai && !c.bulk {
+		_, err = c.askBulk()
+	}
+	return err
 }
 
 func atConnectionLimit(err error) bool {

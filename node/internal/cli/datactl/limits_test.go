@@ -6,28 +6,7 @@ import (
 	"time"
 )
 
-func TestConnectionsOfAnEarlierReleaseAreCounted(t *testing.T) {
-	const refusal = "SERVER_ERROR unavailable (not applied): the user has reached its limit of connections\r\n"
-	logins := 0
-	s := serve(t, func(words []string) string {
-		switch words[0] {
-		case "set":
-			if logins++; logins > 10 {
-				return refusal + hangUp
-			}
-			return "STORED\r\n"
-		case "stats":
-			return "STAT kai_version 0.4.0\r\nEND\r\n"
-		}
-		return "ERROR\r\n"
-	})
-	s.User, s.Password = "u", "p"
-	if got := greet(t, s).allowance; got.connections != 10 || got.senders() != 5 {
-		t.Errorf("%+v, with %d senders", got, got.senders())
-	}
-}
-
-// A node of release 0.4.0 refuses what exceeds the rate, so that one pipeline can take longer than the timeout.
+// A node may refuse what exceeds the rate, so that one pipeline can take longer than the timeout.
 func TestImportOutlastsTheTimeoutWhileItMakesProgress(t *testing.T) {
 	t.Parallel()
 	const records = 12

@@ -47,9 +47,6 @@ func (c *conn) observe(ctx context.Context, keys [][]byte, withValues bool) ([]s
 			if withValues {
 				flags += " v"
 			}
-			if c.reads != readsQuorum {
-				flags += neverRecache
-			}
 			asked := keys[len(states):min(len(keys), len(states)+pipelineKeys)]
 			if err := c.sendMeta("mg", asked, flags); err != nil {
 				return err

@@ -9,14 +9,13 @@ import (
 
 // laggingNode has three keys. Its own replica lacks one of them, and has an old value of another.
 type laggingNode struct {
-	knowsBulk, readOnly, nearest bool
-	nearestGets                  int
+	knowsBulk, nearest bool
 }
 
 func (n *laggingNode) reply(words []string) string {
-	switch recaches := slices.Contains(words, "R-1"); {
+	switch {
 	case words[0] == "stats":
-		return fmt.Sprintf("STAT kai_version 1\r\nSTAT kai_nearest_gets %d\r\nEND\r\n", n.nearestGets)
+		return "STAT kai_version 1\r\nEND\r\n"
 	case words[0] == "lru_crawler":
 		return "key=same exp=-1 cas=1\nkey=missed exp=-1 cas=2\nkey=outdated exp=-1 cas=4\n" +
 			"key=deleted exp=-1 cas=5\nEND\r\n"
@@ -25,10 +24,8 @@ func (n *laggingNode) reply(words []string) string {
 		return "OK 0 0\r\n"
 	case words[0] != "gets" && words[0] != "mg":
 		return "ERROR\r\n"
-	case recaches && n.readOnly:
-		return "CLIENT_ERROR access denied: the user is read-only\r\n"
-	case n.nearest && !recaches:
-		if n.nearestGets++; words[0] == "gets" {
+	case n.nearest:
+		if words[0] == "gets" {
 			return "VALUE same 0 3 1\r\nnew\r\nVALUE outdated 0 3 3\r\nold\r\nEND\r\n"
 		}
 		if words[1] == "outdated" {
@@ -46,11 +43,8 @@ func (n *laggingNode) reply(words []string) string {
 func TestRecordsNeverRelyOnOneReplica(t *testing.T) {
 	const complete = "[missed=new outdated=new same=new]"
 	for node, want := range map[laggingNode]string{
-		{knowsBulk: true, nearest: true}:                 complete,
-		{knowsBulk: true, nearest: true, readOnly: true}: complete,
-		{nearest: true}:                 complete,
-		{readOnly: true}:                complete,
-		{nearest: true, readOnly: true}: "upgrade the node",
+		{knowsBulk: true, nearest: true}: complete,
+		{nearest: true}:                  "too old",
 	} {
 		running := node
 		var records []string

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -72,11 +70,11 @@ func (s Server) stream(ctx context.Context, prefix string, yield func(listed) er
 				return err
 			}
 			if s.exactListing {
-				return fmt.Errorf("%w; a comparison needs an upgraded Kai cluster, and memcached 1.6.10 or later "+
+				return fmt.Errorf("%w; a comparison needs a Kai cluster, and memcached 1.6.10 or later "+
 					"without -X", err)
 			}
 		}
-		return fmt.Errorf("%w; listing needs an upgraded Kai cluster, or memcached 1.4.31 or later without -X", err)
+		return fmt.Errorf("%w; listing needs a Kai cluster, or memcached 1.4.31 or later without -X", err)
 	})
 	for ; err == nil && string(line) != "END"; line, err = c.line() {
 		l, err := parseListed(line)
@@ -216,7 +214,7 @@ func (f *fetcher) fetch() error {
 	if err := f.fetchPlain(); err != nil {
 		return err
 	}
-	return f.fetchSingle(len(f.single), f.conn.quorumGet)
+	return f.fetchSingle(len(f.single), func(l listed) (Record, error) { return f.conn.metaGet(l.key, l.expires) })
 }
 
 // fetchSingle reads the first n keys of f.single with get.
@@ -272,9 +270,6 @@ func (f *fetcher) fetchPlain() error {
 	}
 	if err != nil {
 		return err
-	}
-	if f.conn.reads != readsQuorum { // the misses may be those of one replica
-		f.single = slices.AppendSeq(f.single, maps.Values(f.plain))
 	}
 	clear(f.plain) // the rest were deleted or have expired
 	return nil

@@ -68,7 +68,7 @@ func (s Server) Value(ctx context.Context, key []byte) (value []byte, err error)
 
 func (c *conn) value(key []byte) ([]byte, error) {
 	if needsBase64(key) {
-		r, err := c.metaGet(key, 0, "")
+		r, err := c.metaGet(key, 0)
 		return r.Value, err
 	}
 	line, err := c.ask("get %s", key)
@@ -90,7 +90,7 @@ func (c *conn) value(key []byte) ([]byte, error) {
 // Get returns the record of a key, or ErrNotFound.
 func (s Server) Get(ctx context.Context, key []byte) (r Record, err error) {
 	err = s.once(ctx, func(c *conn) error {
-		r, err = c.metaGet(key, 0, "")
+		r, err = c.metaGet(key, 0)
 		return err
 	})
 	return r, err
@@ -206,8 +206,8 @@ func (c *conn) readStored() (stored bool, token string, err error) {
 
 // metaGet reads a value, its flags and its expiry at one instant. The reply has the time to live, which is rounded,
 // so listedExpiry is used if it agrees.
-func (c *conn) metaGet(key []byte, listedExpiry int64, moreFlags string) (Record, error) {
-	line, err := c.ask("mg %s f t v%s", metaKey(key), moreFlags)
+func (c *conn) metaGet(key []byte, listedExpiry int64) (Record, error) {
+	line, err := c.ask("mg %s f t v", metaKey(key))
 	if err != nil {
 		return Record{}, err
 	}

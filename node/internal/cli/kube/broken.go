@@ -56,7 +56,7 @@ func (c *Client) replaceBroken(ctx context.Context, p pod) (situation string, er
 	name := p.Metadata.Name
 	switch err := c.evict(ctx, p); {
 	case codeOf(err) == http.StatusTooManyRequests:
-		// A refusal does not end the rollout: the Role of chart 0.4.0 allows only evictions, and one may yet succeed.
+		// A refusal does not end the rollout: an eviction may yet succeed.
 		if err := c.delete(ctx, p); err != nil {
 			return fmt.Sprintf("retrying: cannot delete the broken pod %s: %v", name, err), nil
 		}
