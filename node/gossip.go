@@ -8,10 +8,33 @@ import (
 
 	"kai/discovery"
 	"kai/node/internal/cluster/membership"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/member"
 )
+
+// refuseOldMembers fails if a running member of the node's cluster is too old for this build. It precedes every write
+// to the data directory, so that the earlier release can still use that.
+func (n *node) refuseOldMembers(ctx context.Context) error {
+	cfg, keys := n.cfg, n.trust.Gossip
+	finder, err := discovery.Parse(cfg.Discovery)
+	if err != nil || cfg.Discovery == "" {
+		return nil // newMembership reports the error
+	}
+	clusterID := ""
+	if state, err := datadir.FoundingStore(cfg.DataDir).Load(); err == nil && state.Founded != nil {
+		clusterID = state.Founded.ClusterID
+	} else if cfg.BackupURL != "" {
+		// The old nodes may be those of a generation that has ended. Membership asks the bucket, and then decides.
+		return nil
+	}
+	return membership.Probe(ctx, membership.Options{
+		Cluster: cfg.Cluster, MinClusterVersion: uint8(upgrade.Oldest), Find: addresses(finder),
+		Advertise: cfg.GossipAddr(), Keys: keys.Keys, AcceptPlaintext: keys.AcceptPlaintext,
+		SendPlaintext: keys.SendPlaintext,
+	}, clusterID)
+}
 
 // identify loads the node's identity and zone from the data directory, and chooses its name.
 func (n *node) identify(ctx context.Context) (err error) {

@@ -10,7 +10,7 @@ import (
 
 func (n *node) newInspector() *inspect.Inspector {
 	return inspect.New(inspect.Options{
-		Self: n.id.Node, View: n.membership.View, Queries: n.Queries, Peers: n.Mesh.Peer, Sampler: n.Sampler,
+		Self: n.id.Node, View: n.membership.View, Queries: n.Queries, Sampler: n.Sampler,
 		Cluster: func() *inspect.Cluster {
 			d := n.Data()
 			if d == nil {

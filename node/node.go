@@ -105,6 +105,9 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	if err := n.loadTrust(); err != nil {
 		return err
 	}
+	if err := n.refuseOldMembers(ctx); err != nil {
+		return err
+	}
 	if cfg.BackupURL != "" {
 		n.bucket = archive.NewBucket(member.BucketOptions(cfg))
 		defer n.bucket.Close()

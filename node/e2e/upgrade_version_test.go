@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"kai/node/console"
@@ -46,27 +45,24 @@ func (c *cluster) restartAll(change func(*rig.Node)) {
 	}
 }
 
-// TestHoldClusterVersion ends the hold of a running cluster that has been flushed and has a pending flush.
+// TestHoldClusterVersion upgrades a running cluster of the released build that is held at version 2, has been flushed
+// and has a pending flush. Its first upgraded node ends the hold.
 func TestHoldClusterVersion(t *testing.T) {
-	const hold = "KAI_HOLD_CLUSTER_VERSION=2"
-	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_DRAIN_TIMEOUT=0s", hold)
+	released := rig.Released(t)
+	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_DRAIN_TIMEOUT=0s", "KAI_HOLD_CLUSTER_VERSION=2")
+	c.useBuild(released)
+	c.found()
 	c.awaitVersion(2, 3)
 	flushed := c.fill(0, "flushed", 10)
 	c.flushAll(1)
 	kept := c.fill(2, "held", 10)
 	c.flushAllIn(0, 3600)
 
-	c.restartAll(func(n *rig.Node) { n.Env = slices.DeleteFunc(n.Env, func(v string) bool { return v == hold }) })
-	c.awaitVersion(latestVersion, 0)
+	c.restartAll(func(n *rig.Node) { n.Use("") })
+	c.awaitVersion(rig.ReleasedVersion, 0)
 	mustHold(t, c.Nodes[0], kept, flushed)
 	c.flushAll(2)
 	c.holdsOnly()
-
-	c.restartAll(func(n *rig.Node) { n.Env = append(n.Env, hold) })
-	c.awaitVersion(latestVersion, 0)
-	if log := c.Nodes[0].Logged(); !strings.Contains(log, "already past KAI_HOLD_CLUSTER_VERSION") {
-		t.Error("a hold that came too late is not reported")
-	}
 }
 
 // TestUpgradeWithoutHold upgrades a cluster node by node under load. Nothing holds it, so a new cluster version takes

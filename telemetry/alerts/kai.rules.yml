@@ -80,7 +80,7 @@ groups:
           < ignoring (user) group_left count_over_time(kai_refusals_total[5m])
           ) and on (job, cause)
           last_over_time(
-          kai_refusals_total{cause!~"overloaded|client_gone|noreply_failed|not_upgraded|shutting_down"}[5m])
+          kai_refusals_total{cause!~"overloaded|client_gone|noreply_failed|shutting_down"}[5m])
       - alert: KaiUserRefused
         expr: group by (job, user) (last_over_time(kai:user_refused:last5m[15m]))
         labels: {severity: ticket}

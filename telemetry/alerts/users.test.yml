@@ -53,14 +53,12 @@ tests:
     input_series:
       - {series: 'kai_refusals_total{job="kai",instance="a",cause="overloaded"}', values: '0x9 1+1x10'}
       - {series: 'kai_refusals_total{job="kai",instance="a",cause="noreply_failed"}', values: '0x9 1+1x10'}
-      - {series: 'kai_refusals_total{job="kai",instance="a",cause="not_upgraded"}', values: '0x9 1+1x10'}
       - {series: 'kai_refusals_total{job="kai",instance="a",cause="shutting_down"}', values: '0x9 1+1x10'}
       - {series: 'kai_refusals_total{job="kai",instance="a",cause="unauthenticated"}', values: '3x9 4+1x10'}
       - {series: 'kai_refusals_total{job="kai",instance="a",cause="user_requests"}', values: '0+1x20'}
       - series: 'kai_user_refusals_total{job="kai",instance="a",user="cart",cause="overloaded"}'
         values: &rising '_x10 1+1x10'
       - {series: 'kai_user_refusals_total{job="kai",instance="a",user="cart",cause="noreply_failed"}', values: *rising}
-      - {series: 'kai_user_refusals_total{job="kai",instance="a",user="cart",cause="not_upgraded"}', values: *rising}
       - {series: 'kai_user_refusals_total{job="kai",instance="a",user="cart",cause="shutting_down"}', values: *rising}
       - {series: 'kai_user_refusals_total{job="kai",instance="a",user="shop",cause="unauthenticated"}', values: '3x20'}
       - {series: 'kai_user_refusals_total{job="kai",instance="a",user="shop",cause="user_requests"}', values: '0+1x20'}
@@ -70,7 +68,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="KaiRequestsRefused",cause="overloaded"}', value: 1}
           - {labels: '{alertname="KaiRequestsRefused",cause="noreply_failed"}', value: 1}
-          - {labels: '{alertname="KaiRequestsRefused",cause="not_upgraded"}', value: 1}
           - {labels: '{alertname="KaiRequestsRefused",cause="shutting_down"}', value: 1}
           - {labels: '{alertname="KaiRequestsRefused",cause="unauthenticated"}', value: 1}
           - {labels: '{alertname="KaiUserRefused",user="shop"}', value: 1}

@@ -40,13 +40,7 @@ var notFollowed = []struct{ finding, words, reason string }{
 		"a fault of the disk or of a link that fails a purge is reported as damage or as a missing replica first"},
 	{"purge_behind", "Check the nodes' disks and CPUs, or add nodes", "a pass must have hours of data to scan"},
 	{"collection_behind", "Raise the volumes' throughput", "the collector must be behind for half an hour"},
-	{"not_checked", "Upgrade them", firstRelease},
-	{"not_ready", "whether the rest of the cluster serves", firstRelease},
-	{"disk_fault", "repair it and restart the node. Keep its data", firstRelease},
-	{"refusals", "or remove the nodes of the earlier release", firstRelease},
 }
-
-const firstRelease = "it takes a running node of 0.1.0, from which no rolling upgrade starts"
 
 // relayed has the files of the remedies that package health only passes on, by the expression that it passes.
 var relayed = map[string][]string{

@@ -40,7 +40,7 @@ var startPath = []string{
 	"internal/cluster/membership/empty.go refusesEmpty",
 	"internal/cluster/membership/discover.go discover hidden awaitsSeeds",
 	"internal/cluster/membership/delegate.go admit", "internal/cluster/membership/membership.go Run",
-	"internal/cluster/membership/starts.go loadStarts",
+	"internal/cluster/membership/starts.go loadStarts", "internal/cluster/membership/probe.go checkRelease",
 	"internal/cluster/membership/duplicate.go ErrDirectory errSuperseded errRolledBack checkStart onTwin",
 
 	"internal/member/resume.go", "internal/member/later.go", "internal/member/later.go laterReason",
@@ -64,7 +64,6 @@ const (
 	onReload   = "it occurs only when a running node reloads the file"
 	aMistake   = "only a mistake in a program causes it"
 	onPreload  = "it holds up nothing and names no step, because peers supply the partition"
-	oldRelease = "it takes a running node of 0.5.0 or earlier, from which no rolling upgrade starts"
 )
 
 // notFollowed has the messages of startPath that need no test, with the reason.
@@ -104,8 +103,6 @@ var notFollowed = map[string]string{
 	"has already ended: restart this node": "it takes a registration that is delayed until its generation has been " +
 		"sealed and pruned; TestStartAfterALaterGeneration takes the same step",
 
-	"a peer of another release proposes":                 oldRelease,
-	"nodes of different releases cannot start with more": oldRelease,
 	"the sums of its partitions are out of date": "it takes a start of 0.4.0 or earlier on a later release's " +
 		"directory, and no downgrade leads there",
 }

@@ -162,6 +162,8 @@ func TestSettingsAreCorrected(t *testing.T) {
 		correct(says("is not a power of two"), "KAI_PARTITIONS=100", "KAI_PARTITIONS=128"),
 
 		correct(says("is out of range"), "KAI_MOVES=0", "KAI_MOVES=1"),
+		correct(says("the lowest cluster version of this build", "remove the setting"),
+			"KAI_HOLD_CLUSTER_VERSION=5", "KAI_HOLD_CLUSTER_VERSION=", "KAI_HOLD_CLUSTER_VERSION=6"),
 		correct(says("is not a whole number"), "KAI_MOVES=1.5", "KAI_MOVES=2"),
 		correct(says("is not a number"), "KAI_TRACE_RATIO=half", "KAI_TRACE_RATIO=0.5", "KAI_TRACE_RATIO=50%"),
 		correct(says("a comma may separate decimals or thousands"), "KAI_WEIGHT=1,5", "KAI_WEIGHT=1.5"),

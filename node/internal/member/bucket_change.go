@@ -121,7 +121,6 @@ func (m *Member) doubtAboutBucket(ctx context.Context) (doubt string) {
 	answered := false
 	for _, peer := range query.AskAll[bucketLocation](ctx, m.Queries, topicBucket, struct{}{}) {
 		switch {
-		case errors.Is(peer.Err, query.ErrUnsupported): // releases up to 0.5.0 do not say
 		case peer.Err != nil || !peer.Value.Joined && !peer.Value.Waits:
 			continue
 		case peer.Value.URL == m.cfg.PublicBackupURL():
@@ -157,7 +156,7 @@ func (m *Member) unsettledByBucket(ctx context.Context) (reason, message string)
 	defer cancel()
 	wrong := errors.Is(err, generation.ErrWrongBucket)
 	for _, peer := range query.AskAll[bucketLocation](asking, m.Queries, topicBucket, struct{}{}) {
-		mayDiffer := peer.Node != m.self && peer.Value.URL != m.cfg.PublicBackupURL() // releases up to 0.5.0 do not say
+		mayDiffer := peer.Node != m.self && peer.Value.URL != m.cfg.PublicBackupURL() // or it has not answered
 		mayWork := peer.Err != nil || !peer.Value.Failing
 		worksThere := peer.Node != m.self && peer.Value.Answers && !wrong
 		if mayDiffer && (wrong || mayWork) || worksThere {

@@ -15,7 +15,6 @@ import (
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/slow"
 	"kai/node/internal/cluster/topology"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/replication/confirmed"
@@ -148,7 +147,7 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 		if err := m.wireContinuous(d); err != nil {
 			return nil, err
 		}
-		sealable.Locks = func() bool { return f.Snapshot != "" && m.upgrade.Reached(upgrade.V4)() }
+		sealable.Locks = f.Snapshot != ""
 		sealable.Ended = func(ctx context.Context) (bool, error) {
 			g, err := m.own(f).Read(ctx)
 			if errors.Is(err, generation.ErrHibernationUnknown) || errors.Is(err, generation.ErrShared) {
@@ -206,9 +205,7 @@ func (m *Member) wireReplication(d *DataPath) error {
 		Slot: slot, Stamps: m.Fence, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
-		Backlogged: m.store.Backlogged, Pace: d.Pace, Upgraded: m.upgrade.Reached(upgrade.V3),
-		Touches: m.upgrade.Reached(upgrade.V4), Votes: m.upgrade.Reached(upgrade.V5),
-		Yields: m.upgrade.Reached(upgrade.V6), Clocks: m.Monotonic, Arrivals: o.Arrivals,
+		Backlogged: m.store.Backlogged, Pace: d.Pace, Clocks: m.Monotonic, Arrivals: o.Arrivals,
 		StickyKeys: int(m.o.Budget.Buffer(1 << 18)), Confirmed: d.confirmed,
 		Peer:  func(id []byte) quorum.Replica { return m.Mesh.Peer(ring.NodeID(id)) },
 		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },

@@ -31,12 +31,6 @@ func (m *Member) attachKeyspace(d *DataPath) {
 	f := d.Founding
 	m.Keys.Attach(tuned(m, keyspace.Cluster{
 		Partitions: f.Partitions, Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer,
-		Scan: func(p ring.Partition, after []byte, visit func(key, enc []byte) error) error {
-			if err := d.Replica.AwaitLoaded(p); err != nil {
-				return err
-			}
-			return m.store.Scan(p, after, visit)
-		},
 		Open: d.Coordinator.Open, Forwarded: d.Coordinator.Forwarded,
 		Eras: d.Coordinator, Meta: m.store, Heads: d.Replica.Heads, Held: d.Replica.Held, Horizon: m.Fence.Horizon,
 		LimitEra: func(era uint32) { d.Replica.LimitEra(era); d.Coordinator.LimitEra(era) },

@@ -202,7 +202,6 @@ func (m *Member) Assemble(o Options) error {
 	m.Monotonic = arrival.NewClocks(ring.Hash(fmt.Append(nil, m.self, o.Identity.Boot, o.Identity.Process)))
 	m.announceSlot()
 	m.Mesh.Fix(o.Links.Fixed)
-	m.Mesh.Check(m.upgrade.CheckSent)
 	m.wireRequests()
 	m.Drain = m.newDrainer()
 	m.Recoverer = m.newRecoverer()

@@ -10,7 +10,7 @@ import (
 	"kai/node/internal/cluster"
 )
 
-// newestCutMeta holds Unix nanoseconds in decimal. Releases up to 0.5.0 ignore it.
+// newestCutMeta holds Unix nanoseconds in decimal.
 const newestCutMeta = "newest cut"
 
 // newestCut keeps on the disk the cut of the newest snapshot that has allowed purges, in whichever bucket.

@@ -17,7 +17,7 @@ import (
 )
 
 // A start that cannot read its bucket relies on two notes of earlier runs. They lie among the checkpoint files, which
-// cost the commit log nothing, and which earlier releases remove.
+// cost the commit log nothing.
 const (
 	// servedNote holds the time at which the node was last serving.
 	servedNote = "served"

@@ -1,7 +1,6 @@
 package member
 
 import (
-	"kai/node/internal/base/invariant"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cluster/topology"
 	"kai/node/internal/host/config"
@@ -13,16 +12,13 @@ import (
 
 // Send passes a request from another node to the component that answers it. It implements peer.Handler.
 func (m *Member) Send(call *message.Call) {
-	if invariant.Enabled {
-		m.upgrade.NoteReceived(&call.Request)
-	}
 	switch d := m.data.Load(); {
 	case call.Kind == message.Query:
 		m.Queries.Serve(call)
 	case d == nil:
 		call.Reply.Status = message.NotVoting
 		call.Completion.Done(call)
-	case call.Kind == message.Mutate, call.Kind == message.Flush, call.Kind == message.FlushState:
+	case call.Kind == message.Mutate, call.Kind == message.FlushState:
 		m.Keys.Send(call)
 	case call.Kind == message.Vote:
 		d.Coordinator.Count(call)
@@ -43,7 +39,7 @@ func (m *Member) Send(call *message.Call) {
 func (m *Member) newPeerClient(info ring.NodeInfo) *peer.Client {
 	return peer.NewClient(tuned(m, peer.ClientOptions{
 		Addr: info.PeerAddr, Node: info.ID, Identity: m.peerIdentity, Admit: m.admitPeer, Logger: m.log,
-		BatchBegin: m.Peers.Hold, BatchEnd: m.endBatch, Up: m.peerUp, Floor: releaseFloor{m},
+		BatchBegin: m.Peers.Hold, BatchEnd: m.endBatch, Up: m.peerUp,
 		MaxValue: config.ValueLimit, DefaultTimeout: m.cfg.RequestTimeout,
 		BulkBytes: quorum.BulkBytes, MaxQueueBytes: int(m.o.Budget.LinkQueue),
 		TLS: m.o.Links.Trust.Dial, Dialer: m.o.Links.Dialer, Clocks: m.Monotonic,

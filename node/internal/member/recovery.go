@@ -10,7 +10,6 @@ import (
 	"kai/node/console"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/recovery"
@@ -32,8 +31,7 @@ func (m *Member) newRecoverer() *recovery.Recoverer {
 			}
 			return nil
 		},
-		MarksCalls: m.upgrade.Reached(upgrade.V4),
-		Wall:       m.clocks.Now, Logger: m.log, MemoryBytes: min(m.o.Budget.Limit/8, 128<<20),
+		Wall: m.clocks.Now, Logger: m.log, MemoryBytes: min(m.o.Budget.Limit/8, 128<<20),
 	}
 	if strings.HasPrefix(m.cfg.BackupURL, "file:") { // its polls cost nothing
 		o.Poll = 5 * time.Second
@@ -73,8 +71,6 @@ type survivor struct {
 }
 
 func (s survivor) Lost() console.Recovery { return s.d.Topology.Lost() }
-
-func (s survivor) Upgraded() bool { return s.m.upgrade.Reached(upgrade.V3)() }
 
 func (s survivor) Upload(ctx context.Context, point time.Time) (era uint32, err error) {
 	m, d := s.m, s.d

@@ -9,7 +9,6 @@ import (
 
 	"kai/node/internal/base/caller"
 	"kai/node/internal/base/limits"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/frontend/admission"
 	"kai/node/internal/frontend/hotkeys"
 	"kai/node/internal/frontend/keyspace"
@@ -33,12 +32,11 @@ func (m *Member) wireRequests() {
 	}
 	m.Keys = keyspace.New(tuned(m, keyspace.Options{
 		Self: self, Gate: m.Lifecycle, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration,
-		Upgraded: m.upgrade.Reached(upgrade.V2), TimedEras: m.upgrade.Reached(upgrade.V3), FlushAll: cfg.FlushAll,
-		RequestTimeout: cfg.RequestTimeout, Sampler: m.Sampler, Logger: m.log,
+		FlushAll: cfg.FlushAll, RequestTimeout: cfg.RequestTimeout, Sampler: m.Sampler, Logger: m.log,
 		Wall: m.clocks.Now, WallChecked: m.clocks.Checked, NearestReaders: m.nearestReaders,
 	}))
 	m.Peers = peer.NewServer(tuned(m, peer.ServerOptions{
-		Handler: m, Identity: m.peerIdentity, Admit: m.admitPeer, Floor: releaseFloor{m}, Logger: m.log,
+		Handler: m, Identity: m.peerIdentity, Admit: m.admitPeer, Logger: m.log,
 		BatchEnd: m.Mesh.Flush, Sampled: m.o.Served, MaxValue: config.ValueLimit, Clocks: m.Monotonic,
 		TLS: m.o.Links.Trust.Accept, AcceptPlaintext: m.o.Links.Trust.AcceptPlaintext,
 		Backlogged: m.store.Backlogged, MaxQueueBytes: int(m.o.Budget.LinkQueue),
@@ -61,10 +59,9 @@ func (m *Member) wireRequests() {
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
 		Expiration: cfg.Expiration, MaxExpiry: cfg.MaxExpiry, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
 		NearestReads: cfg.Reads == config.ReadsNearest, ReadGuard: m.ReadGuard,
-		Upgraded: m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
 		CloseOnError: cfg.Errors == config.ErrorsClose, ShortStats: cfg.Stats == config.StatsShort,
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
-		Overtime: m.overtime.Load, Yields: m.upgrade.Reached(upgrade.V6),
+		Overtime: m.overtime.Load,
 	}))
 }
 

@@ -8,7 +8,6 @@ import (
 	"kai/node/internal/cluster"
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/topology"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/datadir"
 )
 
@@ -22,9 +21,9 @@ func (m *Member) wireTopology(d *DataPath) {
 		Leaves: m.Drain.Shrinks, Unthrottled: m.Drain.Unthrottled, HasDeadline: m.Drain.HasDeadline,
 		Unavailable: d.Quarantine.Unavailable, JoinUnloaded: d.Quarantine.Join,
 		Backlogged: m.store.Backlogged, BeforeRecovery: d.settleEra, Route: m.Mesh.Adopted,
-		Connected:       func() bool { return m.Peers.Stats().Connections > 0 },
-		PurgesDecisions: m.upgrade.Reached(upgrade.V4), ClockChecked: m.clocks.Checked,
-		ViewChanged: m.membership.Changed,
+		Connected:    func() bool { return m.Peers.Stats().Connections > 0 },
+		ClockChecked: m.clocks.Checked,
+		ViewChanged:  m.membership.Changed,
 	}
 	if d.snapshots != nil {
 		o.Preload = bootstrap.NewPreloader(tuned(m, bootstrap.PreloadOptions{

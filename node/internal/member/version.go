@@ -26,15 +26,3 @@ func (m *Member) versionStatus() *console.ClusterVersion {
 	}
 	return status
 }
-
-// releaseFloor keeps earlier releases out of a cluster that has deleted the decision of a move. They refuse its data
-// directories, but would join it with an empty disk.
-type releaseFloor struct{ m *Member }
-
-func (f releaseFloor) Raised() bool { return f.m.Fence.DeletedDecision() }
-
-func (f releaseFloor) Raise() {
-	if d := f.m.data.Load(); d != nil { // otherwise a later ping raises it
-		d.Replica.MarkDeletedDecision()
-	}
-}

@@ -12,7 +12,7 @@ KAI_CLUSTER_SECRET_FILE: 'the path of a readable file with one base64 secret per
 KAI_ADMIN_TOKEN_FILE: 'the path of a readable file with one token per line'
 KAI_ADVERTISE: 'an IP address or a host name, without a port'
 KAI_CLUSTER: '1 to 64 letters, digits, dots, dashes and underscores'
-KAI_HOLD_CLUSTER_VERSION: '0, or a cluster version from 1 to 255'
+KAI_HOLD_CLUSTER_VERSION: '0, or a cluster version from 6 to 255'
 KAI_QUORUM: 'N:R:W with R+W>N and W>N/2, such as 3:2:2'
 KAI_PARTITIONS: 'a power of two from 1 to 65536'
 KAI_VNODES: 'a number from 1 to 4096'

@@ -22,13 +22,13 @@ type Founding struct {
 // NodeInfo is what gossip tells of a node.
 type NodeInfo struct {
 	Node
-	// Name is that of the host, pod or instance. It need not be unique. Releases up to d30f2ac send none.
+	// Name is that of the host, pod or instance. It need not be unique.
 	Name string
 	// PeerAddr, GossipAddr and AdminAddr are host:port, as others reach them.
 	PeerAddr   string
 	GossipAddr string
 	AdminAddr  string
-	// ClientAddr is the memcache listener. Its host is empty if it is that of PeerAddr. Earlier releases send none.
+	// ClientAddr is the memcache listener. Its host is empty if it is that of PeerAddr.
 	ClientAddr string
 	// Version of the build.
 	Version string
@@ -49,20 +49,14 @@ type NodeInfo struct {
 	Draining bool
 	// Full: the node's disk is full, or hangs. It keeps what it holds, and is to get nothing.
 	Full bool
-	// IgnoresFull: the node's build neither says nor heeds that; so does the release of 1 December.
-	IgnoresFull bool
-	// Hung reports that the node's disk has stopped responding. Release d30f2ac neither sends nor reads it.
+	// Hung reports that the node's disk has stopped responding.
 	Hung bool
-	// Slow reports that the node's peers keep avoiding it. Releases up to d30f2ac neither send nor read it.
+	// Slow reports that the node's peers keep avoiding it.
 	Slow bool
 	// Left reports that a node that is not alive announced its shutdown.
 	Left bool
-	// Backup is an opaque tag for the node's backup format and key. Earlier releases send none.
+	// Backup is an opaque tag for the node's backup format and key.
 	Backup string
-	// Extended reports that the node's build knows the formats and operations that release 2f1a035 lacks.
-	Extended bool
-	// Upgraded reports that the node has seen every node of its cluster run such a build.
-	Upgraded bool
 	// MaxClusterVersion is the highest cluster version that the node's build supports, HoldClusterVersion the one at
 	// which its operator holds the cluster, and ClusterVersion the one that it uses. Each is 0 if the node states none.
 	MaxClusterVersion, HoldClusterVersion, ClusterVersion uint8

@@ -104,8 +104,11 @@ func newWorld(t *testing.T, seed uint64) *world {
 func (w *world) options(i int, addr string, d *disk, l io.Writer) Options {
 	d.boot++
 	return Options{
-		Self:    ring.NodeInfo{Node: ring.Node{ID: nodeID(i), Zone: "z"}, PeerAddr: addr, AdminAddr: addr, Version: "test", Boot: d.boot},
-		Cluster: "kai", Transport: w.net.transport(addr), Store: d, Expect: 3,
+		Self: ring.NodeInfo{
+			Node: ring.Node{ID: nodeID(i), Zone: "z"}, PeerAddr: addr, AdminAddr: addr, Version: "test", Boot: d.boot,
+			MaxClusterVersion: 6,
+		},
+		Cluster: "kai", Transport: w.net.transport(addr), Store: d, Expect: 3, MinClusterVersion: 6,
 		Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 64, VNodes: 16,
 		Logger: slog.New(slog.NewTextHandler(l, nil)),
 		Find: func(context.Context) (seeds []string, err error) {

@@ -77,6 +77,14 @@ func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) err
 		return fmt.Errorf("it belongs to cluster %s, but this node belongs to cluster %s, and clusters never merge; "+
 			"remove it from KAI_DISCOVERY or use different KAI_CLUSTER names", told.ClusterID, own)
 	}
+	if err := m.options.checkRelease(id, node.Address(), told); err != nil {
+		m.members.update(id, func(o *member) { o.foreign = true })
+		// A node that has a link takes part in its cluster, and one stray node must not stop it.
+		if told.ClusterID != "" && m.standing.Load() != linked && (own != "" || !m.over(told.ClusterID)) {
+			m.fail(err)
+		}
+		return err
+	}
 	if settings := m.options.settings(); told.Settings != settings {
 		m.members.update(id, func(o *member) { o.foreign = true })
 		if own == "" && told.ClusterID != "" && !m.over(told.ClusterID) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"slices"
 
 	"kai/node/internal/base/ring"
 )
@@ -65,44 +64,18 @@ func (g *genesis) founders(nodes []ring.Node, usual int) []ring.Node {
 
 // choose picks the initial nodes from sorted candidates, and reports whether their cluster is provisional.
 func (g *genesis) choose(nodes []ring.Node) (chosen []ring.Node, provisional bool) {
-	chosen = g.founders(nodes, g.fullSize())
-	older := func(n ring.Node) bool { return g.sighting.older[n.ID] }
-	if g.ground != nil && g.ground.Provisional && !slices.ContainsFunc(chosen, older) {
-		return chosen, true
-	}
-	// Releases up to 0.5.0 vote for more than Expect nodes only in a provisional cluster.
-	if slices.ContainsFunc(nodes, g.otherRelease) {
-		return nodes[:min(len(nodes), g.expect)], false
+	if g.ground != nil && g.ground.Provisional {
+		return g.founders(nodes, g.fullSize()), true
 	}
 	return g.founders(nodes, g.expect), false
 }
 
-func (g *genesis) otherRelease(n ring.Node) bool {
-	release, known := g.sighting.releases[n.ID]
-	return known && release != g.release
-}
-
 // lacksRoom reports whether the snapshot does not fit on the chosen candidates, and then tells the operator.
 func (g *genesis) lacksRoom(candidates, chosen []ring.Node) bool {
-	switch {
-	case !g.overfull(chosen):
-		return false
-	case g.overfull(candidates) || len(candidates) > maxExpect:
-		g.reportMissing(candidates)
-	default:
-		g.block("room", "the cluster's data does not fit on KAI_BOOTSTRAP_EXPECT nodes, and nodes of different "+
-			"releases cannot start with more; run the same release on all nodes", "nodes", len(candidates))
-	}
-	return true
-}
-
-// refusesOverfull reports whether f must not get this node's vote. Releases up to 0.5.0 propose too few nodes.
-func (g *genesis) refusesOverfull(f *ring.Founding) bool {
-	if !g.otherRelease(f.Nodes[0]) || !g.overfull(f.Nodes) {
+	if !g.overfull(chosen) {
 		return false
 	}
-	g.block("propose", "the cluster's data does not fit on the nodes that a peer of another release proposes; "+
-		"run the same release on all nodes", "peer", f.Nodes[0].ID, "nodes", len(f.Nodes))
+	g.reportMissing(candidates)
 	return true
 }
 

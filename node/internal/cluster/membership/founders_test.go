@@ -21,25 +21,19 @@ func (r sized) Ground(ctx context.Context) (Ground, error) {
 }
 
 func TestSizeOfTheSnapshotChoosesTheFounders(t *testing.T) {
-	const sameRelease = "run the same release"
 	for name, c := range map[string]struct {
 		least, most float64
 		sealed      bool
-		released    int // the node that runs an earlier release, and so ignores the size
 		founders    int
 		trouble     string
 	}{
-		"small":                        {least: 0.4, most: 0.4, founders: 3},
-		"fits barely":                  {least: 0.9, most: 0.9, founders: 6},
-		"long tail":                    {least: 0.1, most: 50, founders: 6},
-		"large":                        {least: 1.1, most: 1.1, founders: 6},
-		"large and sealed":             {least: 1.1, most: 1.1, sealed: true, founders: 6},
-		"too large":                    {least: 3, most: 3, trouble: "start at least 3 more"},
-		"no room":                      {least: 1e18, most: 1e18, trouble: "nodes; enlarge the disks"},
-		"older voter":                  {least: 1.1, most: 1.1, released: 6, founders: 6},
-		"older proposer":               {least: 1.1, most: 1.1, released: 1, trouble: sameRelease},
-		"older voter after a seal":     {least: 1.1, most: 1.1, sealed: true, released: 2, trouble: sameRelease},
-		"older voter, sealed, fitting": {least: 0.9, most: 0.9, sealed: true, released: 2, founders: 3},
+		"small":            {least: 0.4, most: 0.4, founders: 3},
+		"fits barely":      {least: 0.9, most: 0.9, founders: 6},
+		"long tail":        {least: 0.1, most: 50, founders: 6},
+		"large":            {least: 1.1, most: 1.1, founders: 6},
+		"large and sealed": {least: 1.1, most: 1.1, sealed: true, founders: 6},
+		"too large":        {least: 3, most: 3, trouble: "start at least 3 more"},
+		"no room":          {least: 1e18, most: 1e18, trouble: "nodes; enlarge the disks"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -53,10 +47,7 @@ func TestSizeOfTheSnapshotChoosesTheFounders(t *testing.T) {
 				for i := 1; i <= 6; i++ {
 					nodes = append(nodes, w.start(i, nodeAddr(i), &disk{}, func(o *Options) {
 						o.Expect, o.Registry = 3, sized{r, c.least, c.most}
-						o.Self.Zone, o.Self.MaxClusterVersion = "", provisionalSince
-						if i == c.released {
-							o.Self.Version, o.Registry = "v0.5.0", sized{sleeping: r}
-						}
+						o.Self.Zone = ""
 					}))
 					time.Sleep(10 * time.Second)
 				}

@@ -22,7 +22,6 @@ import (
 type genesis struct {
 	self     ring.Node
 	name     string // of the cluster
-	release  string // of this node
 	settings settings
 	expect   int
 	store    FoundingStore
@@ -88,7 +87,7 @@ func newGenesis(o *Options) (*genesis, error) {
 	g := &genesis{
 		self: o.Self.Node, name: o.Cluster, settings: o.settings(), expect: o.Expect, store: o.Store, log: o.Logger, registered: o.Registry != nil,
 		newID: newClusterID, votes: map[ring.NodeID]bool{}, absent: map[ring.NodeID]time.Time{},
-		requireData: o.RequireData, release: o.Self.Version,
+		requireData: o.RequireData,
 	}
 	var err error
 	if g.state, err = o.Store.Load(); err != nil {
@@ -227,9 +226,6 @@ func (g *genesis) onPropose(m message) ([]outgoing, error) {
 		return nil, nil // it is told again
 	}
 	if g.state.Vote == nil && g.refusesEmpty(f.Snapshot) {
-		return nil, nil
-	}
-	if g.state.Vote == nil && g.refusesOverfull(f) {
 		return nil, nil
 	}
 	vote := message{Kind: voted, Proposer: m.Proposer, ClusterID: f.ClusterID}

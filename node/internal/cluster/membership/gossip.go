@@ -16,13 +16,8 @@ import (
 // is seen by three nodes in 2 s and by fifty in 4 s, at about 100 B/s a node when idle.
 func (m *Membership) gossipConfig() *memberlist.Config {
 	o := &m.options
-	c := memberlist.DefaultLANConfig()
+	c := o.wireConfig()
 	c.Name = string(o.Self.ID) // not an address: a node may come back elsewhere
-	c.Label = "kai/1/" + o.Cluster
-	if len(o.Keys) > 0 {
-		c.Keyring, _ = memberlist.NewKeyring(o.Keys, o.Keys[0]) // New has checked them
-		c.GossipVerifyIncoming, c.GossipVerifyOutgoing = !o.AcceptPlaintext, !o.SendPlaintext
-	}
 	c.Transport = o.Transport
 	if o.Sockets != nil {
 		c.Transport = newSocketTransport(o.Sockets, m.log)
@@ -40,14 +35,25 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.GossipInterval = 100 * time.Millisecond
 	c.PushPullInterval = 15 * time.Second
 	c.TCPTimeout = o.Timing.Stream
-	// With compression, 300 nodes on two cores never converged; without, in 22 s.
-	c.EnableCompression = false
 	// A dead node's id may be taken over from a new address at once: ids are random, and boot
 	// counts tell processes apart.
 	c.DeadNodeReclaimTime = time.Nanosecond
 	c.Logger = log.New(m.newGossipLog(), "", 0)
 	d := delegate{m}
 	c.Delegate, c.Alive, c.Events, c.Conflict = d, d, d, d
+	return c
+}
+
+// wireConfig holds the settings on which nodes must agree to understand each other.
+func (o *Options) wireConfig() *memberlist.Config {
+	c := memberlist.DefaultLANConfig()
+	c.Label = "kai/1/" + o.Cluster
+	if len(o.Keys) > 0 {
+		c.Keyring, _ = memberlist.NewKeyring(o.Keys, o.Keys[0]) // New reports a bad key
+		c.GossipVerifyIncoming, c.GossipVerifyOutgoing = !o.AcceptPlaintext, !o.SendPlaintext
+	}
+	// With compression, 300 nodes on two cores never converged; without, in 22 s.
+	c.EnableCompression = false
 	return c
 }
 

@@ -29,10 +29,9 @@ func (m *Membership) leave(cause error) {
 }
 
 // sharedState accompanies memberlist's state exchange. It informs nodes that missed a departure or started after it.
-// Earlier releases neither send nor read it.
 type sharedState struct {
 	Left map[ring.NodeID]uint64 `json:"left"` // boot count at departure
-	// Announcement is the result of Options.Announce. Releases up to 0.5.0 neither send nor read it.
+	// Announcement is the result of Options.Announce.
 	Announcement json.RawMessage `json:"announcement,omitempty"`
 }
 

@@ -72,8 +72,8 @@ func (s *members) seen(node *memberlist.Node, m meta, now time.Time) {
 		info: ring.NodeInfo{
 			Node: ring.Node{ID: id, Zone: m.Zone}, PeerAddr: m.PeerAddr, GossipAddr: node.Address(), AdminAddr: m.AdminAddr,
 			Version: m.Version, ClusterID: m.ClusterID, Boot: m.Boot, Process: m.Process, Alive: true, Slot: m.Slot,
-			Backup: m.Backup, Draining: m.Draining, Full: m.Full, IgnoresFull: m.IgnoresFull, Weight: m.Weight,
-			Extended: m.Extended, Upgraded: m.Upgraded, ClientAddr: m.ClientAddr, Hung: m.Hung, Slow: m.Slow,
+			Backup: m.Backup, Draining: m.Draining, Full: m.Full, Weight: m.Weight,
+			ClientAddr: m.ClientAddr, Hung: m.Hung, Slow: m.Slow,
 			MaxClusterVersion: m.Versions.max, HoldClusterVersion: m.Versions.hold, ClusterVersion: m.Versions.current,
 			Name: m.Name,
 		},

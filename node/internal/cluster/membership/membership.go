@@ -420,9 +420,6 @@ func (m *Membership) ownMeta() []byte {
 	told := m.options.meta(m.clusterID(), int(m.slot.Load()), m.draining.Load(), m.full.Load())
 	told.Boot, told.Leaving = m.boot.Load(), m.leaving.Load()
 	told.Versions.current = uint8(m.version.Load())
-	// Release d30f2ac knows only these flags, and enters version 2 once every node is Extended.
-	told.Upgraded = told.Versions.current >= 2
-	told.Extended = told.Upgraded || told.Versions.hold != 1
 	told.Linked = m.standing.Load() == linked
 	told.Hung, told.Slow = m.members.hung.Load(), m.members.slow.Load()
 	return appendMeta(nil, told)
@@ -455,15 +452,6 @@ func (m *Membership) SetFull(on bool) {
 	m.full.Store(on)
 	m.members.update(m.options.Self.ID, func(o *member) { o.info.Full = on })
 	m.renew()
-}
-
-// SetUpgraded is SetClusterVersion with 2 if on is true, and with 1 otherwise.
-func (m *Membership) SetUpgraded(on bool) {
-	if on {
-		m.SetClusterVersion(2)
-	} else {
-		m.SetClusterVersion(1)
-	}
 }
 
 // SetClusterVersion publishes the cluster version that this node uses.

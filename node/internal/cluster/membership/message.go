@@ -21,12 +21,11 @@ const (
 	ask      kind = "ask"      // unfounded → founded node: what are you founded on?
 	outdated kind = "outdated" // anyone → node To: your id was seen with boot count Boot, of Process
 
-	// The counterparts of propose and founded for a provisional cluster. Earlier releases ignore them: they would
-	// serve before the cluster is registered.
+	// The counterparts of propose and founded for a provisional cluster.
 	proposeResume kind = "propose-resume"
 	resuming      kind = "resuming"
 
-	// Between two processes of one node, with Addr, Boot, Linked and Age. Earlier releases ignore them.
+	// Between two processes of one node, with Addr, Boot, Linked and Age.
 	challenge kind = "challenge" // the sender is running, and asks for a response
 	response  kind = "response"  // the sender is running
 	withdraw  kind = "withdraw"  // the sending process has not voted, and stops
@@ -36,7 +35,7 @@ const (
 type message struct {
 	Kind      kind           `json:"kind"`
 	From      ring.NodeID    `json:"from"`
-	To        ring.NodeID    `json:"to,omitempty"` // empty: of a build that does not say it
+	To        ring.NodeID    `json:"to,omitempty"`
 	Proposer  ring.NodeID    `json:"proposer,omitempty"`
 	ClusterID string         `json:"cluster_id,omitempty"`
 	Founding  *ring.Founding `json:"founding,omitempty"`

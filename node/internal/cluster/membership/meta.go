@@ -13,31 +13,27 @@ import (
 
 // meta is what a node gossips about itself, in at most 512 bytes (memberlist's limit).
 type meta struct {
-	Boot      uint64
-	Settings  settings
-	Expect    int
-	ClusterID string // empty before founding
-	Zone      string
-	PeerAddr  string
-	AdminAddr string
-	Version   string
-	Slot      int // -1 before the node has one
-	Draining  bool
-	Full      bool
-	// IgnoresFull: see ring.NodeInfo.
-	IgnoresFull bool
-	Process     uint64      // 0: not told
-	Weight      ring.Weight // 0: it says none
-	Backup      string
-	ClientAddr  string
-	Leaving     bool // the node is shutting down cleanly
-	Linked      bool // the process has had a peer connection, so it may have voted
-	Extended    bool // see ring.NodeInfo
-	Upgraded    bool // see ring.NodeInfo
-	Hung        bool // see ring.NodeInfo
-	Slow        bool // see ring.NodeInfo
-	Versions    clusterVersions
-	Name        string
+	Boot       uint64
+	Settings   settings
+	Expect     int
+	ClusterID  string // empty before founding
+	Zone       string
+	PeerAddr   string
+	AdminAddr  string
+	Version    string
+	Slot       int // -1 before the node has one
+	Draining   bool
+	Full       bool
+	Process    uint64      // 0: not told
+	Weight     ring.Weight // 0: it says none
+	Backup     string
+	ClientAddr string
+	Leaving    bool // the node is shutting down cleanly
+	Linked     bool // the process has had a peer connection, so it may have voted
+	Hung       bool // see ring.NodeInfo
+	Slow       bool // see ring.NodeInfo
+	Versions   clusterVersions
+	Name       string
 }
 
 // clusterVersions holds the three cluster versions of ring.NodeInfo.
@@ -45,25 +41,23 @@ type clusterVersions struct{ max, hold, current uint8 }
 
 const (
 	metaVersion = 1
-	// flagDraining, flagFull and flagHeeds are bits of the flags.
+	// These are the bits of the flags.
 	flagDraining = 1
 	flagFull     = 2
-	flagHeeds    = 4 // this build heeds flagFull
 	flagLeaving  = 8
 	flagLinked   = 16
-	flagExtended = 32
-	flagUpgraded = 64
 	flagHung     = 128
 	flagSlow     = 256
-	maxText      = 255 // bytes of a text in meta
+	// flagsAlways are set by every node. Release 0.7.0 takes a node without them for one of an earlier release.
+	flagsAlways = 4 | 32 | 64
+	maxText     = 255 // bytes of a text in meta
 )
 
 var errMeta = errors.New("gossiped node data is malformed")
 
 // appendMeta encodes: version byte; N, R, W a byte each; then uvarints boot, partitions, vnodes,
-// expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
-// draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked, 32: extended, 64: upgraded, 128: hung,
-// 256: slow), the process, and the weight; then the backup tag and the client address as texts; then the supported,
+// expect; then texts, each with its length before it; then uvarints: one more than the slot, flags,
+// the process, and the weight; then the backup tag and the client address as texts; then the supported,
 // held and current cluster version, a byte each; then the name as a text, if there is room for it. Empty fields at the
 // end are omitted, so a later build that appends fields must first write them.
 func appendMeta(b []byte, m meta) []byte {
@@ -76,7 +70,7 @@ func appendMeta(b []byte, m meta) []byte {
 		b = binary.AppendUvarint(b, uint64(len(s)))
 		b = append(b, s...)
 	}
-	flags := uint64(0)
+	flags := uint64(flagsAlways)
 	if m.Draining {
 		flags |= flagDraining
 	}
@@ -86,12 +80,6 @@ func appendMeta(b []byte, m meta) []byte {
 	if m.Linked {
 		flags |= flagLinked
 	}
-	if m.Extended {
-		flags |= flagExtended
-	}
-	if m.Upgraded {
-		flags |= flagUpgraded
-	}
 	if m.Hung {
 		flags |= flagHung
 	}
@@ -100,9 +88,6 @@ func appendMeta(b []byte, m meta) []byte {
 	}
 	if m.Full {
 		flags |= flagFull
-	}
-	if !m.IgnoresFull {
-		flags |= flagHeeds
 	}
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Slot+1)), flags)
 	b = binary.AppendUvarint(b, m.Process)
@@ -123,7 +108,8 @@ func appendMeta(b []byte, m meta) []byte {
 	return b
 }
 
-// parseMeta decodes; it ignores fields appended by later builds.
+// parseMeta decodes; it ignores fields appended by later builds. It takes the shorter data of early releases too, so
+// that their nodes are refused with the upgrade step.
 func parseMeta(b []byte) (meta, error) {
 	var m meta
 	if len(b) < 4 {
@@ -153,7 +139,7 @@ func parseMeta(b []byte) (meta, error) {
 		}
 		*s, b = string(b[size:size+int(n)]), b[size+int(n):]
 	}
-	m.Slot, m.IgnoresFull = -1, true
+	m.Slot = -1
 	if len(b) > 0 { // builds before this field say nothing
 		slot, size := binary.Uvarint(b)
 		if size <= 0 || slot > math.MaxUint16 {
@@ -164,10 +150,9 @@ func parseMeta(b []byte) (meta, error) {
 		if size <= 0 {
 			return meta{}, errMeta
 		}
-		m.Slot, m.Draining, m.Full, m.IgnoresFull = int(slot)-1, flags&flagDraining != 0, flags&flagFull != 0, flags&flagHeeds == 0
+		m.Slot, m.Draining, m.Full = int(slot)-1, flags&flagDraining != 0, flags&flagFull != 0
 		m.Leaving, m.Linked = flags&flagLeaving != 0, flags&flagLinked != 0
-		m.Extended, m.Upgraded, m.Hung = flags&flagExtended != 0, flags&flagUpgraded != 0, flags&flagHung != 0
-		m.Slow = flags&flagSlow != 0
+		m.Hung, m.Slow = flags&flagHung != 0, flags&flagSlow != 0
 		b = b[size:]
 	}
 	if len(b) > 0 { // nor of a process

@@ -86,6 +86,8 @@ type Options struct {
 	Self ring.NodeInfo
 	// Backup is gossiped as NodeInfo.Backup: at most 51 bytes, and may be empty.
 	Backup string
+	// MinClusterVersion is the cluster version that other nodes must support. See Probe.
+	MinClusterVersion uint8
 	// Cluster is the name of the cluster: nodes of another name are strangers.
 	Cluster string
 	// Keys encrypt gossip, each of 16, 24 or 32 bytes; none: it is not encrypted. The first one encrypts, all are understood. So a key is changed node

@@ -15,9 +15,6 @@ import (
 // the snapshot. The node must start again with an empty one, and so with a new id.
 var ErrAbandoned = errors.New("the attempt to resume the cluster was abandoned")
 
-// provisionalSince is the cluster version of the first release that takes part in provisional clusters.
-const provisionalSince = 3
-
 // Provisional reports whether the node's cluster may not serve until it is registered and Confirm has returned.
 func (m *Membership) Provisional() bool {
 	if m.founding.Load() == nil {

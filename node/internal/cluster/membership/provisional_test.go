@@ -192,7 +192,7 @@ func staggered(expect, seeds int, gap time.Duration) func(*world) error {
 		var nodes []*node
 		for i := 1; i <= 3; i++ {
 			nodes = append(nodes, w.start(i, nodeAddr(i), &disk{}, func(o *Options) {
-				o.Expect, o.Registry, o.Self.MaxClusterVersion = expect, r, provisionalSince
+				o.Expect, o.Registry = expect, r
 			}))
 			time.Sleep(gap)
 		}
@@ -220,7 +220,7 @@ func TestWaitForNodesIsBounded(t *testing.T) {
 			w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3)}[:c.seeds]
 			r := &sleeping{register: register{founded: testFounding()}, hibernated: true, provisional: true}
 			n := w.start(1, nodeAddr(1), &disk{}, func(o *Options) {
-				o.Expect, o.Registry, o.Self.MaxClusterVersion = c.expect, r, provisionalSince
+				o.Expect, o.Registry = c.expect, r
 			})
 			if time.Sleep(c.wait); n.cluster() != "" {
 				t.Errorf("%s: the node did not wait %s", name, c.wait)
@@ -245,7 +245,7 @@ func TestResumeIgnoresNodesThatCannotServe(t *testing.T) {
 			r := &sleeping{register: register{founded: testFounding()}, hibernated: true, provisional: true}
 			start := func(i int) *node {
 				return w.start(i, nodeAddr(i), &disk{}, func(o *Options) {
-					o.Expect, o.Registry, o.Self.MaxClusterVersion = 1, r, provisionalSince
+					o.Expect, o.Registry = 1, r
 				})
 			}
 			first := start(1)

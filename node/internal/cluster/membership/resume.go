@@ -106,26 +106,21 @@ func (g *genesis) defers() bool {
 
 // sighting is what gossip and discovery report besides the live peers.
 type sighting struct {
-	silent   int                  // discovered addresses at which no node has answered
-	older    map[ring.NodeID]bool // nodes whose release knows no provisional clusters
-	releases map[ring.NodeID]string
-	pending  bool // discovery has not finished its first round
+	silent  int  // discovered addresses at which no node has answered
+	pending bool // discovery has not finished its first round
 }
 
 // sighting compares the members with the discovered addresses that did not answer when they were last tried.
 func (s *members) sighting(unanswered []string) sighting {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	unanswered, older := slices.Clone(unanswered), map[ring.NodeID]bool{}
-	releases := map[ring.NodeID]string{}
-	for id, m := range s.known {
-		releases[id] = m.info.Version
-		older[id] = m.info.MaxClusterVersion < provisionalSince
+	unanswered = slices.Clone(unanswered)
+	for _, m := range s.known {
 		if m.info.Alive {
 			unanswered = slices.DeleteFunc(unanswered, func(addr string) bool { return addr == m.info.GossipAddr })
 		}
 	}
-	return sighting{silent: len(unanswered), older: older, releases: releases}
+	return sighting{silent: len(unanswered)}
 }
 
 // takeOver asks the registry for a hibernated cluster. It belongs to the goroutine of survey.

@@ -15,7 +15,6 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cluster"
 	"kai/node/internal/replication/quorum"
-	"kai/node/internal/wire/message"
 	"kai/node/internal/wire/peer"
 )
 
@@ -31,7 +30,6 @@ type Mesh struct {
 	links   atomic.Pointer[map[ring.NodeID]link] // replaced, never modified
 	local   atomic.Pointer[Local]                // nil until Attach
 	fixed   map[ring.NodeID]quorum.Link          // see Fix
-	check   func(*message.Request)               // see Check
 	routing sync.Mutex                           // held while routes are computed and installed
 	zones   zoneMeter
 }
@@ -50,9 +48,6 @@ func New() *Mesh {
 
 // Fix gives a mesh that never runs its links. Call it before Attach.
 func (m *Mesh) Fix(links map[ring.NodeID]quorum.Link) { m.fixed = links }
-
-// Check shows each request for another node to check before it is sent, in the simulators' build. Call it before Peer.
-func (m *Mesh) Check(check func(*message.Request)) { m.check = check }
 
 // Run follows the views until ctx ends. newClient returns an unstarted client for a node.
 func (m *Mesh) Run(ctx context.Context, members Membership, newClient func(ring.NodeInfo) *peer.Client) error {

@@ -3,7 +3,6 @@ package mesh
 import (
 	"time"
 
-	"kai/node/internal/base/invariant"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cluster"
 	"kai/node/internal/replication/quorum"
@@ -66,30 +65,12 @@ func (m *Mesh) Peer(id ring.NodeID) quorum.Replica {
 
 func (m *Mesh) linkTo(id ring.NodeID) quorum.Link {
 	if l, ok := (*m.links.Load())[id]; ok {
-		return m.checked(l.Client)
+		return l.Client
 	}
 	if l, ok := m.fixed[id]; ok {
-		return m.checked(l)
+		return l
 	}
 	return unknownNode{}
-}
-
-func (m *Mesh) checked(l quorum.Link) quorum.Link {
-	if invariant.Enabled && m.check != nil {
-		return checkedLink{l, m}
-	}
-	return l
-}
-
-// checkedLink holds the mesh instead of its function, because the coordinator compares links.
-type checkedLink struct {
-	quorum.Link
-	mesh *Mesh
-}
-
-func (l checkedLink) Send(call *message.Call) {
-	l.mesh.check(&call.Request)
-	l.Link.Send(call)
 }
 
 // unknownNode stands in for a node without a known address.

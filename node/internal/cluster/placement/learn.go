@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"time"
 
@@ -87,9 +86,6 @@ func Differing(call *message.Call, partitions int, configuration func(ring.Parti
 func (m *Mover) learnFrom(ctx context.Context, id ring.NodeID) (all bool, err error) {
 	q := message.Request{Kind: message.Digests, Items: AppendDigests(nil, m.o.Partitions, m.o.Configuration)}
 	reply := m.send(ctx, id, q)
-	if reply.Status == message.Unsupported {
-		return false, errOlder
-	}
 	if reply.Status != message.OK {
 		return false, fmt.Errorf("cannot get digests from node %s: %s", id, reply.Status)
 	}
@@ -158,7 +154,7 @@ func (m *Mover) learnOnce(ctx context.Context) {
 		if id == m.o.Self {
 			continue
 		}
-		if !m.heard[id] && !m.older[id] {
+		if !m.heard[id] {
 			ask = id
 			break
 		}
@@ -172,14 +168,6 @@ func (m *Mover) learnOnce(ctx context.Context) {
 		return
 	}
 	all, err := m.learnFrom(ctx, ask)
-	m.mu.Lock()
-	if errors.Is(err, errOlder) {
-		m.older[ask] = true
-		delete(m.heard, ask)
-	} else {
-		delete(m.older, ask)
-	}
-	m.mu.Unlock()
 	if err != nil {
 		m.o.Logger.Debug("cannot fetch configurations", "error", err)
 		return
@@ -199,21 +187,6 @@ func (m *Mover) Doubt() {
 	case m.doubt <- struct{}{}:
 	default:
 	}
-}
-
-// errOlder: a node's build is too old to know of configurations that change. As long as there is one nothing moves.
-var errOlder = errors.New("the node's version does not support partition moves; upgrade it")
-
-// curious reports that there is a node that this one has not heard of yet, and may at any moment.
-func (m *Mover) curious() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, id := range m.o.Everybody() {
-		if id != m.o.Self && !m.heard[id] && !m.older[id] {
-			return true
-		}
-	}
-	return false
 }
 
 // silent is a live node that has not told this one, since its start, all that it knew; empty: there is none. A plan
@@ -241,7 +214,7 @@ func (m *Mover) learn(ctx context.Context) {
 	for {
 		m.learnOnce(ctx)
 		pause := learnEvery
-		if m.curious() {
+		if m.silent() != "" {
 			pause = min(m.o.Tick/4, learnAll/time.Duration(len(m.o.Everybody())+1))
 		}
 		select {

@@ -20,7 +20,6 @@ import (
 type teller struct {
 	table *Table
 	down  atomic.Bool
-	old   atomic.Bool // a build that knows of no moves
 	calls atomic.Int64
 	bytes atomic.Int64 // of questions and answers
 	asked atomic.Int64 // partitions, by their epochs
@@ -30,8 +29,6 @@ func (o *teller) Send(call *message.Call) {
 	o.calls.Add(1)
 	if o.down.Load() {
 		call.Reply = message.Reply{Status: message.Unreachable}
-	} else if o.old.Load() {
-		call.Reply = message.Reply{Status: message.Unsupported}
 	} else if call.Kind == message.Configurations {
 		o.asked.Add(int64(len(call.Request.Items) / 4))
 		Newer(call, o.table.Partitions(), o.table.Configuration)
@@ -95,34 +92,6 @@ func TestMoverLearnsBeforeItPlans(t *testing.T) {
 			t.Errorf("it does not say whom it waits for: %s", said)
 		}
 		away.down.Store(false)
-		time.Sleep(5 * time.Second)
-		if planned.Load() == 0 {
-			t.Error("never planned")
-		}
-	})
-}
-
-// As long as a node is of a build that knows of no moves nothing is planned; it is asked now and then.
-func TestNothingMovesBesideAnOlderBuild(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		own, older, other := newTable(t), &teller{table: newTable(t)}, &teller{table: newTable(t)}
-		older.old.Store(true)
-		peers := map[ring.NodeID]Replica{"b": older, "c": other}
-		var planned atomic.Int32
-		m := newMover(Options{
-			Self: "a", Partitions: 64, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Configuration: own.Configuration,
-			Adopt:     func(p ring.Partition, c ring.Configuration) { own.Adopt(p, c) },
-			Peer:      func(id ring.NodeID) Replica { return peers[id] },
-			Plan:      func([]ring.Configuration) [][]ring.NodeID { planned.Add(1); return nil },
-			Everybody: func() []ring.NodeID { return []ring.NodeID{"a", "b", "c"} },
-			Moves:     1, Timeout: time.Second, Tick: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
-		})
-		go func() { _ = m.Run(t.Context()) }() // nil: it ends with the context
-		time.Sleep(20 * time.Second)
-		if planned.Load() != 0 || older.calls.Load() < 5 || older.calls.Load() > 20 || other.calls.Load() < 5 {
-			t.Errorf("planned %d times; the older node was asked %d times, the other %d", planned.Load(), older.calls.Load(), other.calls.Load())
-		}
-		older.old.Store(false) // it is upgraded
 		time.Sleep(5 * time.Second)
 		if planned.Load() == 0 {
 			t.Error("never planned")

@@ -92,8 +92,7 @@ func needsPull(c ring.Configuration, id ring.NodeID, q ring.Quorum) bool {
 		replicas.Cover.Size(q, before) > replicas.Cover.Size(q, after)
 }
 
-// ask asks a new member whether it has pulled, and sends it the configuration if it is behind. Release 0.1.0
-// ignores field.AwaitPull, and is polled.
+// ask asks a new member whether it has pulled, and sends it the configuration if it is behind.
 func (m *Mover) ask(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID) message.Status {
 	q := message.Request{Kind: message.Pulled, Partition: p, Epoch: c.Epoch}
 	field.AwaitPull.Set(&q, true)

@@ -123,7 +123,6 @@ type Mover struct {
 	wake    chan struct{}                    // room for one
 	loaded  map[ring.Partition]preloaded     // the last attempt to load a snapshot
 	heard   map[ring.NodeID]bool             // who has told all configurations it knows
-	older   map[ring.NodeID]bool             // who cannot tell, for its build is too old
 	next    int                              // to be asked for them
 	doubts  int                              // how often they were to be asked anew
 	doubt   chan struct{}                    // room for one
@@ -153,7 +152,7 @@ func NewMover(o Options) *Mover {
 		busy: map[ring.Partition]bool{}, pulls: map[ring.Partition]bool{}, undone: map[ring.Partition]bool{},
 		failing: map[ring.Partition]setback{}, blocked: map[ring.Partition]setback{},
 		gathers: map[ring.Partition]*gathering{},
-		joint:   map[ring.Partition]time.Time{}, woken: map[ring.Partition]bool{}, wake: make(chan struct{}, 1), doubt: make(chan struct{}, 1), heard: map[ring.NodeID]bool{}, older: map[ring.NodeID]bool{}, loaded: map[ring.Partition]preloaded{}}
+		joint:   map[ring.Partition]time.Time{}, woken: map[ring.Partition]bool{}, wake: make(chan struct{}, 1), doubt: make(chan struct{}, 1), heard: map[ring.NodeID]bool{}, loaded: map[ring.Partition]preloaded{}}
 }
 
 // askPause is how long a node that has not pulled is left alone, at first.

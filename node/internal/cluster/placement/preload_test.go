@@ -2,7 +2,6 @@ package placement
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -92,7 +91,6 @@ func (movingPartition) Adopt(ring.Partition, ring.Configuration) bool     { retu
 // countingPeer is a link to a real replica, and counts the records that it sends.
 type countingPeer struct {
 	*replica.Replica
-	protocol    uint8
 	sent, pages *atomic.Int64
 }
 
@@ -100,11 +98,6 @@ func (countingPeer) Flush()        {}
 func (countingPeer) Healthy() bool { return true }
 
 func (p countingPeer) Send(call *message.Call) {
-	if call.Since() > p.protocol {
-		call.Reply = message.Reply{Status: message.Unsupported}
-		call.Completion.Done(call)
-		return
-	}
 	if call = call.Keep(); call.Kind == message.Transfer {
 		call.Completion = pageCounter{p, call.Completion}
 	}
@@ -147,7 +140,7 @@ func ballotAt(at time.Time) record.Ballot {
 // pullAfterPreload moves a partition to a node that has a snapshot of it, checks that the node then holds exactly the
 // current records, and returns how many records and pages the old members sent.
 func pullAfterPreload(
-	t *testing.T, snapshot, current records, cut time.Time, fence record.Ballot, protocol uint8,
+	t *testing.T, snapshot, current records, cut time.Time, fence record.Ballot,
 ) (sentRecords, sentPages int64) {
 	joint := ring.Configuration{Epoch: 2, Members: []ring.NodeID{"b", "c", "d"}, Next: []ring.NodeID{"a", "c", "d"}}
 	table, logger, own := movingPartition{joint}, slog.New(slog.DiscardHandler), records{}
@@ -165,7 +158,7 @@ func pullAfterPreload(
 			PromiseSlots: 256, Refused: func(error) bool { return false }, Wall: time.Now, Logger: logger,
 			Clock: time.Now, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
 		})
-		if peers[id] = (countingPeer{r, protocol, &sent, &pages}); id != "a" {
+		if peers[id] = (countingPeer{r, &sent, &pages}); id != "a" {
 			r.MarkPulled(0, 1, fence, func(error) {}) // sets the purge fence
 		}
 	}
@@ -202,9 +195,8 @@ func TestPullAfterPreloadSendsOnlyTheChanges(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		// change runs after 0.1% of the keys were overwritten, and returns the purge fence.
-		change   func(snapshot, current records) record.Ballot
-		protocol uint8
-		most     int64
+		change func(snapshot, current records) record.Ballot
+		most   int64
 	}{
 		{name: "overwritten", most: changed + pageEnds},
 		{name: "created and deleted", most: 3*changed + pageEnds, change: func(_, current records) record.Ballot {
@@ -234,7 +226,6 @@ func TestPullAfterPreloadSendsOnlyTheChanges(t *testing.T) {
 			}
 			return ballotAt(old.Add(time.Minute))
 		}},
-		{name: "an older sender", protocol: message.Extended, most: changed * leaf},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -245,7 +236,7 @@ func TestPullAfterPreloadSendsOnlyTheChanges(t *testing.T) {
 				if current.put(0, changed, cut.Add(time.Minute), value); c.change != nil {
 					fence = c.change(snapshot, current)
 				}
-				sent, pages := pullAfterPreload(t, snapshot, current, cut, fence, cmp.Or(c.protocol, message.Newest))
+				sent, pages := pullAfterPreload(t, snapshot, current, cut, fence)
 				t.Logf("%d records in %d pages", sent, pages)
 				if sent > c.most || pages < pageEnds {
 					t.Errorf("want at most %d records, and a page for each part of the scan", c.most)

@@ -304,12 +304,11 @@ func first(view *ring.View, self ring.NodeID) bool {
 }
 
 // Planner returns the node that plans the moves, or nothing if no node has a slot. That is the first by ID. One that is
-// full yields to the next that is not: its disk may hang, and it then knows only earlier configurations. It does not
-// yield to a node whose build ignores that.
+// full yields to the next that is not: its disk may hang, and it then knows only earlier configurations.
 func Planner(view *ring.View) ring.NodeID {
 	var planner ring.NodeInfo
 	for _, info := range view.Nodes { // sorted by id
-		yields := (planner.Full || planner.Hung) && !info.Full && !info.Hung && !info.IgnoresFull
+		yields := (planner.Full || planner.Hung) && !info.Full && !info.Hung
 		if info.Alive && info.Slot >= 0 && (planner.ID == "" || yields) {
 			planner = info
 		}

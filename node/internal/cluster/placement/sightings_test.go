@@ -206,26 +206,3 @@ func TestWhoPlans(t *testing.T) {
 		}
 	}
 }
-
-// While a cluster is upgraded, nodes of the last release know nothing of full disks: to them the first node by id plans, whatever it says. Somebody must all the same.
-func TestWhoPlansBesideAnOlderBuild(t *testing.T) {
-	older := func(view *ring.View, self ring.NodeID) bool {
-		return !slices.ContainsFunc(view.Nodes, func(info ring.NodeInfo) bool { return info.Alive && info.Slot >= 0 && info.ID < self })
-	}
-	for _, upgraded := range [][]ring.NodeID{{"a"}, {"a", "c"}, {"b", "c"}} {
-		view := &ring.View{}
-		for i, id := range []ring.NodeID{"a", "b", "c"} {
-			this := slices.Contains(upgraded, id)
-			view.Nodes = append(view.Nodes, ring.NodeInfo{Node: ring.Node{ID: id}, Alive: true, Slot: i, IgnoresFull: !this, Full: this && id != "c"})
-		}
-		var plan []ring.NodeID
-		for _, info := range view.Nodes {
-			if this := !info.IgnoresFull; this && first(view, info.ID) || !this && older(view, info.ID) {
-				plan = append(plan, info.ID)
-			}
-		}
-		if len(plan) != 1 {
-			t.Errorf("with %v upgraded, %v plan", upgraded, plan)
-		}
-	}
-}

@@ -17,7 +17,7 @@ import (
 
 // Errors of Ask. After ErrTimeout the handler may have run; after the others it has not.
 var (
-	ErrUnsupported = errors.New("the node runs an earlier release that cannot answer")
+	ErrUnsupported = errors.New("the node does not know this query: it is starting, or runs an earlier release")
 	ErrUnreachable = errors.New("the node is unreachable")
 	ErrBusy        = errors.New("the node is busy with other queries")
 	ErrTimeout     = errors.New("the node did not answer in time")

@@ -20,8 +20,8 @@ type link struct {
 }
 
 func (l link) Send(call *message.Call) {
-	if call.Since() != message.Extended || !call.Bulk {
-		panic("a query must need the extended protocol and take the bulk connection")
+	if !call.Bulk {
+		panic("a query must take the bulk connection")
 	}
 	if l.refusal != 0 {
 		call.Reply.Status = l.refusal

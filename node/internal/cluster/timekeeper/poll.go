@@ -2,7 +2,6 @@ package timekeeper
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -32,7 +31,6 @@ type reading struct {
 // poll is what the witnesses have answered.
 type poll struct {
 	readings []reading
-	older    int // peers of a release that has no answer
 	alone    bool
 }
 
@@ -84,8 +82,6 @@ func (k *Keeper) ask(ctx context.Context, p *poll, peers []ring.NodeID) {
 	for i, err := range errs {
 		if err == nil {
 			p.readings = append(p.readings, readings[i])
-		} else if errors.Is(err, query.ErrUnsupported) {
-			p.older++
 		}
 	}
 }

@@ -85,8 +85,8 @@ func (s *state) majority(p poll) (t time.Duration, ok bool) {
 	for _, r := range p.readings {
 		clocks = append(clocks, r.System+s.at-r.at)
 	}
-	// A node that reaches no peer is no majority, unless it needs none, or they are too old to answer.
-	if len(clocks) == 1 && !p.alone && p.older == 0 {
+	// A node that reaches no peer is no majority, unless it needs none.
+	if len(clocks) == 1 && !p.alone {
 		return 0, false
 	}
 	for _, candidate := range clocks {
@@ -131,7 +131,7 @@ func (s *state) learn(p poll, delay, maxFollow time.Duration) {
 		}
 		return nodes
 	}
-	answered := 1 + len(p.readings) + p.older
+	answered := 1 + len(p.readings)
 	for _, r := range p.readings {
 		// A reading is a lower bound of the peer's time, so nodes that follow each other do not drive the time ahead.
 		if r.Cluster-s.agreed <= maxFollow || 2*near(r.Cluster) >= answered {

@@ -30,7 +30,6 @@ func TestOnlyAMajorityMovesTheTimes(t *testing.T) {
 		own             time.Duration
 		others          []time.Duration
 		alone           bool
-		older           int
 		lasts           time.Duration
 		agreed, cluster time.Duration // offsets from the right time
 		wrong           bool
@@ -41,7 +40,6 @@ func TestOnlyAMajorityMovesTheTimes(t *testing.T) {
 		"a tie":                 {own: h, others: []time.Duration{0}, lasts: h, wrong: true},
 		"cut off":               {own: h, lasts: h, wrong: true},
 		"alone":                 {own: h, alone: true, lasts: time.Minute, agreed: h, cluster: h},
-		"among older releases":  {own: h, older: 2, lasts: time.Minute, agreed: h, cluster: h},
 		"most are ahead":        {others: []time.Duration{h, h}, lasts: h, agreed: h, cluster: h, wrong: true},
 		"all are briefly ahead": {own: h, others: []time.Duration{h, h}, lasts: 20 * time.Second, agreed: h},
 		"all are set back":      {own: -h, others: []time.Duration{-h, -h}, lasts: h, agreed: -h, cluster: -h / 2},
@@ -52,7 +50,7 @@ func TestOnlyAMajorityMovesTheTimes(t *testing.T) {
 			run(s, time.Second, 0, func() poll { return peers(s, 0, 0) })
 			run(s, c.lasts, c.own, func() poll {
 				p := peers(s, c.others...)
-				p.alone, p.older = c.alone, c.older
+				p.alone = c.alone
 				return p
 			})
 			right := sinceEpoch(noon) + s.at

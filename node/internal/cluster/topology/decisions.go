@@ -35,9 +35,9 @@ func (t *Topology) purgeDecisions(ctx context.Context) {
 	}
 }
 
-// mayPurge reports whether all replicas refuse late decisions, and whether p can be scanned without waiting.
+// mayPurge reports whether p can be scanned without waiting.
 func (t *Topology) mayPurge(p ring.Partition) bool {
-	return t.o.PurgesDecisions() && t.o.Replica.Healthy() && !t.o.Replica.Unloaded(p) && !t.seen().Hung(t.o.Self)
+	return t.o.Replica.Healthy() && !t.o.Replica.Unloaded(p) && !t.seen().Hung(t.o.Self)
 }
 
 var errPastDecisions = errors.New("the scan has passed the decisions")

@@ -38,7 +38,7 @@ func (t *Topology) Serve(call *message.Call) {
 		}
 		call.Reply = message.Reply{Status: message.NotVoting}
 	default:
-		call.Reply = message.Reply{Status: message.Unsupported}
+		call.Reply = message.Reply{Status: message.Invalid}
 	}
 	call.Completion.Done(call)
 }

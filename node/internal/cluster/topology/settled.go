@@ -3,11 +3,8 @@ package topology
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"time"
 
 	"kai/node/console"
 	"kai/node/internal/base/ring"
@@ -20,8 +17,6 @@ const (
 	topicPlanned = "planned"
 	// topicCapacity asks how many partitions a node's disk could hold.
 	topicCapacity = "capacity"
-	// plannerPatience is the time in which a planner that cannot be asked has begun any move that it plans.
-	plannerPatience = 30 * time.Second
 )
 
 // intention is the answer to topicPlanned.
@@ -41,10 +36,6 @@ type Gate struct {
 	// HandsOver means that nodes hand over their partitions when they stop. Hooked means that their group waits for
 	// that, and launches further nodes meanwhile.
 	HandsOver, Hooked bool
-
-	mu             sync.Mutex
-	unchanged      forecastKey
-	unchangedSince time.Time
 }
 
 // AnswerQueries lets the gates of other nodes ask this one.
@@ -69,7 +60,8 @@ func (g *Gate) Unplaced(ctx context.Context, unfit func(ring.NodeID) string) (re
 	}
 	plan, err := intention{Informed: true, Moves: f.moving + f.planned}, error(nil)
 	if f.moving == 0 && g.Informed() {
-		plan, err = g.askPlanner(ctx, f)
+		planner := placement.Planner(g.o.Membership.View())
+		plan, err = query.Ask[intention](ctx, g.Queries, planner, topicPlanned, g.o.Self)
 	}
 	switch {
 	case plan.Moves > 0:
@@ -81,24 +73,6 @@ func (g *Gate) Unplaced(ctx context.Context, unfit func(ring.NodeID) string) (re
 		return console.UnsettledUninformed, reasonUninformed
 	}
 	return "", ""
-}
-
-// askPlanner returns what the planner intends. One of a release up to 0.6.0 cannot be asked, and may plan differently:
-// this node's forecast stands in for it only until nothing has happened for plannerPatience.
-func (g *Gate) askPlanner(ctx context.Context, f *forecast) (intention, error) {
-	plan, err := query.Ask[intention](ctx, g.Queries, placement.Planner(g.o.Membership.View()), topicPlanned, g.o.Self)
-	if !errors.Is(err, query.ErrUnsupported) {
-		return plan, err
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.unchanged != f.key {
-		g.unchanged, g.unchangedSince = f.key, time.Now()
-	}
-	if time.Since(g.unchangedSince) >= plannerPatience {
-		return intention{Informed: true}, nil
-	}
-	return intention{Informed: true, Moves: f.planned}, nil
 }
 
 // shortOfReplicas counts the partitions that have an unfit member, or fewer than n members although a node could join

@@ -3,7 +3,6 @@ package topology
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -30,10 +29,7 @@ func (g *Gate) Overcommitted(ctx context.Context) (reason, message string) {
 	}
 	var capacities []int
 	for _, a := range query.AskEach[int](ctx, g.Queries, ids, topicCapacity, func(ring.NodeID) any { return nil }) {
-		switch {
-		case errors.Is(a.Err, query.ErrUnsupported): // an upgrade must not wait for it
-			a.Value = len(f.current)
-		case a.Err != nil:
+		if a.Err != nil {
 			return console.UnsettledUninformed,
 				fmt.Sprintf("node %s does not say how much room it has: %v", a.Node, a.Err)
 		}

@@ -96,8 +96,6 @@ type Options struct {
 	BeforeRecovery func(context.Context) error
 	// ClockChecked reports whether other nodes have confirmed this node's clock.
 	ClockChecked func() bool
-	// PurgesDecisions reports whether the cluster version allows the decisions of past moves to be deleted.
-	PurgesDecisions func() bool
 	// Tick is the mover's planning interval (default 200 ms), Timeout bounds one message of a move (5 s), and
 	// SlotRetry is the pause between attempts to claim a slot (500 ms).
 	Tick, Timeout, SlotRetry time.Duration

@@ -89,7 +89,7 @@ func build(t *testing.T, members ...ring.NodeID) (*Topology, *fakeNode) {
 		Peers:        func(ring.NodeID) quorum.Replica { return n },
 		ReplaceAfter: replaceAfter, Logger: slog.New(slog.DiscardHandler),
 
-		Connected: always, ClockChecked: always, Leaves: never, Backlogged: never, PurgesDecisions: never,
+		Connected: always, ClockChecked: always, Leaves: never, Backlogged: never,
 		Unavailable: none, Unthrottled: none, HasDeadline: func(ring.NodeID) bool { return false },
 		JoinUnloaded:   func(context.Context, ring.Partition, ring.Configuration) (bool, error) { return false, nil },
 		BeforeRecovery: func(context.Context) error { return nil }, Route: func(ring.Partition, ring.Configuration) {},

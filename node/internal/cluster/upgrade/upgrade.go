@@ -24,16 +24,6 @@ const (
 	Latest Version = 6
 )
 
-// Every cluster has reached these versions.
-const (
-	V1 Version = iota + 1
-	V2
-	V3
-	V4
-	V5
-	V6
-)
-
 const (
 	// metaName holds one byte, the version minus one.
 	metaName     = "upgraded"
@@ -48,7 +38,6 @@ const (
 // of an earlier release is present, and never below Oldest. A hold never lowers it.
 type Tracker struct {
 	state atomic.Pointer[State]
-	seen  atomic.Uint32 // the highest Version that this process has had or heard of: see CheckSent
 }
 
 // State is the cluster version as one node sees it.
@@ -138,7 +127,6 @@ func (w *watcher) run(ctx context.Context) error {
 
 func (w *watcher) set(s State) {
 	old := w.tracker.State().Version
-	w.tracker.see(s.Version) // before any gate can open
 	first := w.tracker.state.Swap(&s) == nil
 	if !first && s.Version == old {
 		return

@@ -11,12 +11,13 @@ import (
 
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster"
 	"kai/node/internal/replication/replicas"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
 
-// In an upgraded cluster, flush_all starts a new era instead of deleting keys: see "Eras" in DESIGN.md.
+// flush_all starts a new era instead of deleting keys: see "Eras" in DESIGN.md.
 // Every operation exchanges its era with a quorum, so one get in each partition both finds the latest era and puts a
 // new one into effect.
 
@@ -42,18 +43,34 @@ type Eras interface {
 	EnterEra(uint32)
 }
 
-func (c *Cluster) era() uint32 {
-	if c.Eras == nil {
-		return 0
+func (c *Cluster) era() uint32 { return c.Eras.Era() }
+
+// FlushAll removes every key, now or after delay, and cancels any delayed flush that is pending in the cluster.
+func (k *Keyspace) FlushAll(ctx context.Context, delay time.Duration) error {
+	return k.AnnouncedFlush(ctx, delay, func() {})
+}
+
+// AnnouncedFlush is FlushAll with a call of announce before anything is removed. Later writes already wait by then, so
+// a slow announcement does not let the flush remove them.
+func (k *Keyspace) AnnouncedFlush(ctx context.Context, delay time.Duration, announce func()) error {
+	lift := func() {}
+	if delay <= 0 {
+		lift = k.barrier.raise(k.opts.RequestTimeout)
 	}
-	return c.Eras.Era()
+	defer lift()
+	announce()
+	c := k.cluster.Load()
+	if c == nil {
+		return fmt.Errorf("flush_all not started: %w", cluster.ErrNotBootstrapped)
+	}
+	if err := k.flushByEra(ctx, c, delay); err != nil || delay > 0 {
+		return err
+	}
+	lift() // the flush is in effect, so writes need not wait for the reply
+	return k.awaitNearestReaders(ctx, c)
 }
 
-func (k *Keyspace) usesEras(c *Cluster) bool {
-	return c != nil && c.Eras != nil && (k.opts.Upgraded() || c.era() > 0)
-}
-
-// flushByEra is FlushAll in an upgraded cluster.
+// flushByEra starts the next era, or schedules it.
 func (k *Keyspace) flushByEra(ctx context.Context, c *Cluster, delay time.Duration) error {
 	delay = max(delay, 0)
 	now, checked := k.flushClock()
@@ -78,11 +95,8 @@ func (k *Keyspace) flushByEra(ctx context.Context, c *Cluster, delay time.Durati
 		case old.Due.Equal(due):
 			return old
 		}
-		next := record.Cutoff{Era: max(old.Era, c.era()), Delay: delay, Due: due}
-		if k.timed(flushState{Cutoff: old}) {
-			next.Next = max(era, next.Era+1)
-		}
-		return next
+		current := max(old.Era, c.era())
+		return record.Cutoff{Era: current, Delay: delay, Due: due, Next: max(era, current+1)}
 	})
 	if err == nil {
 		k.update(c, func(s *flushState) {
@@ -103,9 +117,6 @@ func (k *Keyspace) nextEra(ctx context.Context, c *Cluster, due time.Time) (uint
 	latest := c.era()
 	if latest == math.MaxUint32 {
 		return 0, errors.New("the cluster has been flushed too often: seal it and start its next generation")
-	}
-	if !k.timed(k.flushes.get()) {
-		return latest + 1, nil
 	}
 	heard, err := k.broadcast(ctx, c, false)
 	if err != nil {
@@ -195,7 +206,7 @@ func (k *Keyspace) Era() uint32 {
 // before the call. It needs no write quorum, and works on sealed replicas.
 func (k *Keyspace) LearnEra(p ring.Partition) error {
 	c := k.cluster.Load()
-	if c == nil || c.Eras == nil {
+	if c == nil {
 		return errors.New("the node is still starting")
 	}
 	conf := c.Table.Configuration(p)
@@ -207,7 +218,7 @@ func (k *Keyspace) LearnEra(p ring.Partition) error {
 				continue
 			}
 		}
-		if reply.Status == message.OK || reply.Status == message.Unsupported { // an earlier build stays in era 0
+		if reply.Status == message.OK {
 			if needed--; needed == 0 {
 				return nil
 			}
@@ -220,7 +231,7 @@ func (k *Keyspace) LearnEra(p ring.Partition) error {
 // the node has just started, it asks the members of p.
 func (k *Keyspace) NeverFlushed(p ring.Partition) bool {
 	c := k.cluster.Load()
-	if c == nil || c.Eras == nil {
+	if c == nil {
 		return false
 	}
 	k.flushes.mu.Lock()

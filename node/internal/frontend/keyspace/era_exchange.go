@@ -126,11 +126,8 @@ type answers struct {
 	horizons []time.Time
 }
 
-// counts reports whether a node's answer counts towards a quorum. A node of an earlier release takes no part in timed
-// flushes, so it must not keep a partition from having a quorum.
-func (a *answers) counts(id ring.NodeID) bool {
-	return a.status[id] == message.OK || a.status[id] == message.Unsupported
-}
+// counts reports whether a node's answer counts towards a quorum.
+func (a *answers) counts(id ring.NodeID) bool { return a.status[id] == message.OK }
 
 // exchange sends this node's state to nodes, which may include itself, and merges their answers until enough accepts
 // them. It reports false if all have answered or timed out before that.
@@ -269,7 +266,7 @@ func (c *Cluster) patience(partitions []ring.Partition) time.Duration {
 func (k *Keyspace) watchPeers(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; turn++ {
 		wait := k.opts.Tick
-		if c := k.cluster.Load(); k.usesEras(c) && k.timed(k.flushes.get()) {
+		if c := k.cluster.Load(); c != nil {
 			k.confirm(c, eraTimeout, ring.Partition(turn%c.Partitions))
 			if k.flushes.trusted.Load() != math.MaxInt64 {
 				wait /= 2 // the trust lasts for one tick

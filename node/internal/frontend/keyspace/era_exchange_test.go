@@ -12,15 +12,6 @@ import (
 	"kai/node/record"
 )
 
-// unflushed is the eras and the disk of a node that has never heard of a flush.
-type unflushed struct{}
-
-func (unflushed) Era() uint32                 { return 0 }
-func (unflushed) EnterEra(uint32)             {}
-func (unflushed) Meta(string) ([]byte, error) { return nil, nil }
-
-func (unflushed) PutMeta(_ string, _ []byte, done interface{ Committed(error) }) { done.Committed(nil) }
-
 // pairs puts partition 0 on nodes a and b, and partition 1 on a and c.
 type pairs struct{}
 
@@ -34,12 +25,12 @@ func (f *fake) startUnconfirmed(answer func(ring.NodeID) message.Status) *Keyspa
 		call.Reply.Status = answer(id)
 		return true
 	}
-	k := New(Options{Self: "a", Gate: f, FlushAll: true, TimedEras: func() bool { return true }})
+	k := New(Options{Self: "a", Gate: f, FlushAll: true})
 	k.Attach(Cluster{
 		Partitions: 2, Quorum: ring.Quorum{N: 2, R: 2, W: 1}, Table: pairs{},
 		Open:  func(session.Client) session.Session { return f },
 		Peers: func(id ring.NodeID) quorum.Replica { return fakePeer{f, id} },
-		Eras:  unflushed{}, Meta: unflushed{}, Horizon: time.Now,
+		Eras:  f, Meta: noMeta{}, Horizon: time.Now,
 	})
 	return k
 }

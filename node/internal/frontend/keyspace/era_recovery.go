@@ -16,7 +16,7 @@ import (
 // era only from a node that knows of this recovery, so a lost node that returns cannot bring one.
 func (k *Keyspace) SettleEra(backedUp record.Cutoff) error {
 	c := k.cluster.Load()
-	if !k.usesEras(c) {
+	if c == nil {
 		return nil
 	}
 	nodes, all := append(c.Nodes(), k.opts.Self), func(*answers) bool { return false }
@@ -39,10 +39,6 @@ func (k *Keyspace) SettleEra(backedUp record.Cutoff) error {
 		settled := record.Cutoff{Era: max(s.Era, c.era())}
 		if usable && recoveries(backedUp) >= recoveries(s.Cutoff) {
 			settled.Era = max(settled.Era, backedUp.Era)
-		}
-		if !k.timed(*s) {
-			c.Eras.EnterEra(settled.Era)
-			return
 		}
 		settled.Sequence = (max(recoveries(s.Cutoff), recoveries(backedUp)) + 1) * recoveryStep
 		switch {

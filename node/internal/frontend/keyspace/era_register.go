@@ -16,6 +16,29 @@ import (
 // The flush register decides which flushes happen, and in what order. Every node watches it, so that an interrupted
 // flush is completed or ruled out within seconds, whichever nodes have stopped.
 
+// flushRegister is the register's key. Its length makes it internal: clients cannot name it, and neither flush_all
+// nor a restore touches it.
+var flushRegister = record.CutoffKey()
+
+// registerTries gives the register's partition about ten seconds to become available, like any other partition.
+const registerTries = 8
+
+// readRegister returns the chosen value of the flush register.
+func (k *Keyspace) readRegister(ctx context.Context) (stored record.Cutoff, err error) {
+	s := k.Session()
+	defer s.Close()
+	r := retrier{keys: k, execute: s.Execute, tries: registerTries}
+	get := []record.Op{{Kind: record.Get, Key: flushRegister}}
+	err = r.decide(ctx, get, func(_ record.Op, result record.Result, _ bool) error {
+		if result.Status == record.Corrupt {
+			return fmt.Errorf("the flush_all register is corrupt: %s", result.Detail)
+		}
+		stored = record.ParseCutoff(result.Value)
+		return nil
+	})
+	return stored, err
+}
+
 // retryBriefly repeats try until it succeeds, ctx ends or registerPatience has passed. It returns the last error of
 // try rather than that of ctx.
 func retryBriefly[T any](ctx context.Context, try func() (T, error)) (T, error) {
@@ -62,7 +85,7 @@ func (k *Keyspace) updateCutoff(
 			}
 			next = change(current)
 			changed := !sameCutoff(next, current)
-			if changed && k.timed(state) {
+			if changed {
 				next.Sequence = current.Sequence + 1
 			}
 			if changed && announce && !stored.Announced {
@@ -101,51 +124,35 @@ type registerWatcher struct {
 func (k *Keyspace) watchRegister(ctx context.Context) {
 	w, failing := registerWatcher{keys: k}, false
 	for turn := 0; ctx.Err() == nil; turn++ {
-		wait := k.opts.Tick
-		if c := k.cluster.Load(); k.usesEras(c) && !k.opts.Gate.Closed() {
+		if c := k.cluster.Load(); c != nil && !k.opts.Gate.Closed() {
 			err := w.look(ctx, c, turn)
 			if err != nil && !failing && ctx.Err() == nil {
 				k.opts.Logger.Warn("cannot complete a delayed or interrupted flush_all; retrying", "error", err)
 			}
 			failing = err != nil
-			if s := k.flushes.get(); s.Delay > 0 && s.Next == 0 && k.opts.Wall().Before(s.at) {
-				wait = min(wait, s.at.Sub(k.opts.Wall()))
-			}
 		}
-		pause(ctx, wait, k.flushes.wakeRegister)
+		pause(ctx, k.opts.Tick, k.flushes.wakeRegister)
 	}
 }
 
 func (w *registerWatcher) look(ctx context.Context, c *Cluster, turn int) error {
 	k := w.keys
 	s := k.flushes.get()
-	counted := func(s flushState) bool { return s.Delay > 0 && s.Next == 0 && !k.timed(s) }
-	due := func(s flushState) bool {
-		now, checked := k.flushClock()
-		return counted(s) && checked && !now.Before(s.at)
-	}
-	if !k.timed(s) && c.era() > 0 { // reaches a node that missed a flush even if the register's partition is lost
-		go func() { _ = k.LearnEra(ring.Partition(turn % c.Partitions)) }()
-	}
-	if !due(s) && w.announced.IsZero() && sameCutoff(k.advance(c, s.Cutoff), s.Cutoff) {
+	if w.announced.IsZero() && sameCutoff(k.advance(c, s.Cutoff), s.Cutoff) {
 		if hint, ok := c.glance(turn); !ok || sameCutoff(hint, s.Cutoff) {
 			return nil
 		}
 	}
-	value, err := k.useRegister(ctx, record.Op{Kind: record.Get})
+	stored, err := k.readRegister(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot read the flush register: %w", err)
 	}
-	stored := record.ParseCutoff([]byte(value))
 	s = k.adopt(c, stored)
 	switch {
 	case !stored.Announced:
 		w.announced = time.Time{}
 	case w.announced.IsZero():
 		w.announced = time.Now()
-	}
-	if due(s) {
-		return k.runCountedFlush(ctx, c, s)
 	}
 	if stored.Announced && time.Since(w.announced) < k.opts.Tick || sameCutoff(k.advance(c, s.Cutoff), stored) {
 		return nil
@@ -158,42 +165,15 @@ func (w *registerWatcher) look(ctx context.Context, c *Cluster, turn int) error 
 func (k *Keyspace) advance(c *Cluster, old record.Cutoff) record.Cutoff {
 	switch {
 	case old.Delay == 0:
-	case old.Next == 0 && k.timed(flushState{Cutoff: old}): // scheduled before the upgrade
-		if old.Era < c.era() { // see runCountedFlush
+	case old.Next == 0: // stored below cluster version 3, where a pending flush had no era
+		if old.Era < c.era() { // a recovery has brought back a flush that already ran or was cancelled
 			return record.Cutoff{Era: c.era()}
 		}
 		old.Next, old.Sequence = max(record.EraAfter(old.Due.Add(cutoffMargin)), old.Era+1), old.Sequence+1
-	case old.Next != 0 && old.Next <= c.era(): // it has run
+	case old.Next <= c.era(): // it has run
 		return record.Cutoff{Era: old.Next}
 	}
 	return old
-}
-
-// runCountedFlush runs a delayed flush below cluster version 3. A counted era removes all earlier writes, so the
-// flush is dropped if it could not run on time.
-func (k *Keyspace) runCountedFlush(ctx context.Context, c *Cluster, pending flushState) error {
-	if err := k.probeAll(ctx, c); err != nil {
-		return fmt.Errorf("flush_all not started: %w", err)
-	}
-	latest, late := c.era(), false
-	cutoff, err := k.updateCutoff(ctx, c, false, func(old record.Cutoff) record.Cutoff {
-		if !old.Due.Equal(pending.Due) {
-			return old
-		}
-		late = k.opts.Wall().Sub(pending.at) > cutoffMargin
-		if late || old.Era < latest { // or a recovery has brought back a flush that already ran or was cancelled
-			return record.Cutoff{Era: max(old.Era, latest)}
-		}
-		return record.Cutoff{Era: max(old.Era, latest+1)}
-	})
-	if err == nil && late {
-		k.opts.Logger.Warn("a delayed flush_all could not run on time and is cancelled; send it again if it is needed",
-			"due", pending.Due)
-	}
-	if err != nil || cutoff.Era <= latest {
-		return err
-	}
-	return k.probeAll(ctx, c)
 }
 
 // glance exchanges eras with one of the register's replicas, and returns its copy. That may be stale or never

@@ -81,9 +81,6 @@ func (t *flushTracker) wake() {
 	}
 }
 
-// timed reports whether flushes start timed eras. Once one has, they do so whatever the cluster version is.
-func (k *Keyspace) timed(s flushState) bool { return s.Sequence > 0 || k.opts.TimedEras() }
-
 // loadState restores the state that an earlier process, or the load of a hibernation's snapshot, has stored.
 func (k *Keyspace) loadState(c *Cluster) {
 	stored, err := c.Meta.Meta(cluster.FlushMeta)
@@ -99,7 +96,7 @@ func (k *Keyspace) loadState(c *Cluster) {
 		read := func(b []byte) time.Time { return time.UnixMicro(int64(binary.BigEndian.Uint64(b))) }
 		s.Delay, s.Due, s.at = time.Nanosecond, read(stored), read(stored[8:])
 	} else if s.Delay > 0 { // inherited: no node has measured the delay across the hibernation
-		if s.at = s.Due; s.Sequence == 0 && k.opts.TimedEras() {
+		if s.at = s.Due; s.Sequence == 0 {
 			s.Next, s.Sequence = record.EraAfter(s.Due.Add(cutoffMargin)), 1
 		}
 	}
@@ -123,7 +120,7 @@ func (k *Keyspace) update(c *Cluster, change func(*flushState)) {
 	}
 	c.Eras.EnterEra(s.Era)
 	trusted := int64(math.MaxInt64)
-	if s.Sequence > 0 || k.opts.FlushAll && k.timed(*s) {
+	if s.Sequence > 0 || k.opts.FlushAll {
 		// A flush that the exchange has missed was acknowledged after it began, and its delay is at least a tick.
 		until := t.confirmed.Add(k.opts.Tick)
 		if s.awaits(c.era()) && s.at.Before(until) {

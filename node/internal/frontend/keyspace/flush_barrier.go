@@ -16,8 +16,8 @@ type flushBarrier struct {
 	running atomic.Pointer[[]chan struct{}] // nil if empty; each channel is closed when its flush is lifted
 }
 
-// raise holds mutations back until lift is called, but for at most limit. A flush that is stuck, or that deletes key
-// by key, therefore delays only the writes at its start.
+// raise holds mutations back until lift is called, but for at most limit. A flush that is stuck therefore delays
+// only the writes at its start.
 func (b *flushBarrier) raise(limit time.Duration) (lift func()) {
 	lifted := make(chan struct{})
 	b.change(func(running []chan struct{}) []chan struct{} { return append(running, lifted) })

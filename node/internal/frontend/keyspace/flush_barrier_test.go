@@ -27,7 +27,7 @@ func timed(s session.Session, kind record.OpKind, key string) time.Duration {
 func TestWriteAfterUnansweredFlushSurvives(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.set("k")
-		f.scanDelay = 10 * time.Millisecond
+		f.delay = 10 * time.Millisecond
 		_, first := startFlush(t, f, 0)
 		time.Sleep(15 * time.Millisecond)
 		client, second := startFlush(t, f, 0)
@@ -54,7 +54,7 @@ func TestWriteAfterUnansweredFlushSurvives(t *testing.T) {
 func TestLongFlushDelaysWritesOnlyAtItsStart(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.set("k")
-		f.scanDelay = 2 * time.Second
+		f.delay = 2 * time.Second
 		client, done := startFlush(t, f, 0)
 		if took := timed(client, record.Set, "k"); took != 2*time.Second {
 			t.Errorf("the first write waited for %s, want the request timeout", took)
@@ -70,7 +70,7 @@ func TestLongFlushDelaysWritesOnlyAtItsStart(t *testing.T) {
 
 func TestDelayedFlushDelaysNoWrite(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
-		f.loseFirstReply() // the flush has to repeat its write of the register
+		f.delay = 10 * time.Millisecond
 		client, done := startFlush(t, f, time.Hour)
 		if took := timed(client, record.Set, "k"); took > 0 || len(done) > 0 {
 			t.Errorf("the write waited for %s; flush finished: %v", took, len(done) > 0)

@@ -19,7 +19,7 @@ func mustFlush(t *testing.T, k *Keyspace, delay time.Duration) {
 
 func TestLaterFlushReplacesDelayedFlush(t *testing.T) {
 	for _, otherNode := range []bool{false, true} {
-		for _, delay := range []time.Duration{0, time.Minute, 2 * time.Hour} {
+		for _, delay := range []time.Duration{0, 10 * time.Second, 2 * time.Minute} {
 			withFake(t, func(t *testing.T, f *fake) {
 				go f.a.Run(t.Context())
 				go f.b.Run(t.Context())
@@ -28,7 +28,7 @@ func TestLaterFlushReplacesDelayedFlush(t *testing.T) {
 					later = f.b
 				}
 				f.set("k")
-				mustFlush(t, f.a, time.Hour)
+				mustFlush(t, f.a, time.Minute)
 				mustFlush(t, later, delay)
 				expect := func(after time.Duration, want string) {
 					t.Helper()
@@ -41,7 +41,7 @@ func TestLaterFlushReplacesDelayedFlush(t *testing.T) {
 				}
 				expect(2*time.Second, "")
 				f.set("k")
-				expect(24*time.Hour, "new")
+				expect(5*time.Minute, "new")
 			})
 		}
 	}
@@ -60,54 +60,30 @@ func TestDelayedFlushEndsWithRun(t *testing.T) {
 	})
 }
 
-// Each member needs more than flushTries requests for its scan, and the second one finds only tombstones.
-func TestFlushResumesSlowScans(t *testing.T) {
-	withFake(t, func(t *testing.T, f *fake) {
-		for i := range 1000 {
-			f.set(fmt.Sprint(i))
-		}
-		f.scanDelay = 100 * time.Millisecond
-		mustFlush(t, f.a, 0)
-		for key, r := range f.copyRecords() {
-			if (r.Kind == record.Value) != record.Internal([]byte(key)) {
-				t.Fatalf("key %q has kind %d", key, r.Kind)
-			}
-		}
-	})
-}
-
-func TestFlushByMembersOnly(t *testing.T) {
+func TestFlushNeedsAQuorum(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.set("k")
-		for _, request := range []message.Request{{Epoch: 2}, {Epoch: 1, Partition: 1}} {
-			request.Kind = message.Flush
-			if status := send(f.a, request); status != message.NotReplica || f.get("k") == "" {
-				t.Errorf("epoch %d, partition %d: %s", request.Epoch, request.Partition, status)
-			}
-		}
 		f.replyFromB(message.Unreachable)
-		if f.a.FlushAll(t.Context(), 0) == nil {
-			t.Error("flush_all succeeded without a read quorum")
+		if err := f.a.FlushAll(t.Context(), 0); err == nil || f.get("k") == "" {
+			t.Errorf("flush_all without a quorum has returned %v, and left %q", err, f.get("k"))
 		}
 	})
 }
 
-func TestFlushWaitsForDisconnectedMember(t *testing.T) {
-	withFake(t, func(t *testing.T, f *fake) {
-		f.replyFromB(message.TimedOut)
-		began := time.Now()
-		if ok := f.a.flushMember(t.Context(), f.a.cluster.Load(), "b", 0, 1); ok || time.Since(began) < inFlightLimit {
-			t.Errorf("returned %v after %s, while the member may still delete", ok, time.Since(began))
-		}
-	})
-}
-
-func TestFlushWaitsForDeletionsInFlight(t *testing.T) {
+// Below cluster version 3, the register held a pending flush without its era.
+func TestPendingFlushOfAnEarlyVersionRuns(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.set("k")
-		f.loseFirstReply()
-		if status := send(f.a, message.Request{Kind: message.Flush, Epoch: 1}); status != message.TimedOut {
-			t.Errorf("got %s, although a deletion may still be applied", status)
+		pending := record.Cutoff{Delay: time.Minute, Due: time.Now().Add(time.Minute)}
+		write := record.Op{Kind: record.Set, Key: flushRegister, Value: pending.Encode()}
+		f.Execute([]record.Op{write}, make([]record.Result, 1))
+		go f.a.Run(t.Context())
+		go f.b.Run(t.Context())
+		if time.Sleep(time.Minute - time.Second); f.get("k") == "" {
+			t.Error("the flush ran early")
+		}
+		if time.Sleep(cutoffMargin); f.get("k") != "" {
+			t.Error("the flush did not run")
 		}
 	})
 }

@@ -35,10 +35,6 @@ type Options struct {
 	Expiration    bool
 	// Sampler, if not nil, observes the sessions that serve clients.
 	Sampler *hotkeys.Sampler
-	// Upgraded reports whether all nodes know eras. Until then, flush_all deletes key by key. The default is never.
-	Upgraded func() bool
-	// TimedEras reports whether all nodes know timed eras and exchange their flush states. The default is never.
-	TimedEras func() bool
 	// FlushAll says that clients may send flush_all. Requests then wait for the flush state if it may be out of date,
 	// as they always do once the cluster has been flushed.
 	FlushAll bool
@@ -66,19 +62,15 @@ type Cluster struct {
 		Configuration(ring.Partition) ring.Configuration
 	}
 	Peers cluster.Peers
-	// Scan visits, in key order, the local records of a partition whose keys are greater than after.
-	Scan func(p ring.Partition, after []byte, visit func(key, enc []byte) error) error
-	// Eras may be nil, and flush_all then deletes key by key. Otherwise the fields below it are required, except
-	// Held.
-	Eras Eras
-	Meta cluster.Meta
+	Eras  Eras
+	Meta  cluster.Meta
 	// LimitEra calls the methods of that name of the replica and the coordinator.
 	LimitEra func(uint32)
 	// Horizon is the method of the replica's fence.
 	Horizon func() time.Time
 	// Nodes returns the live nodes that have a slot.
 	Nodes func() []ring.NodeID
-	// Heads and Held are the replica's methods of the same names.
+	// Heads and Held are the replica's methods of the same names. Held may be nil.
 	Heads func(p ring.Partition, after []byte, visit func(key, head []byte, omitted int) error) error
 	Held  func() (records, bytes uint64)
 
@@ -87,11 +79,10 @@ type Cluster struct {
 
 // Keyspace implements memcache.Lister. It is safe for concurrent use.
 type Keyspace struct {
-	opts     Options
-	cluster  atomic.Pointer[Cluster]
-	schedule flushSchedule
-	flushes  flushTracker
-	barrier  flushBarrier
+	opts    Options
+	cluster atomic.Pointer[Cluster]
+	flushes flushTracker
+	barrier flushBarrier
 }
 
 // New returns a Keyspace that refuses every operation until Attach is called. It starts nothing.
@@ -105,19 +96,13 @@ func New(opts Options) *Keyspace {
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
-	if opts.Upgraded == nil {
-		opts.Upgraded = func() bool { return false }
-	}
-	if opts.TimedEras == nil {
-		opts.TimedEras = func() bool { return false }
-	}
 	if opts.RequestTimeout == 0 {
 		opts.RequestTimeout = 2 * time.Second
 	}
 	if opts.Tick == 0 {
 		opts.Tick = time.Second
 	}
-	k := &Keyspace{opts: opts, schedule: newFlushSchedule()}
+	k := &Keyspace{opts: opts}
 	k.flushes.wakeRegister, k.flushes.wakePeers = make(chan struct{}, 1), make(chan struct{}, 1)
 	k.flushes.trusted.Store(math.MaxInt64)
 	return k
@@ -126,9 +111,7 @@ func New(opts Options) *Keyspace {
 // Attach starts serving c, including on sessions that are already open.
 func (k *Keyspace) Attach(c Cluster) {
 	c.probes = sync.OnceValue(func() []uint32 { return findProbes(c.Partitions) })
-	if c.Eras != nil {
-		k.loadState(&c)
-	}
+	k.loadState(&c)
 	k.cluster.Store(&c)
 	k.flushes.wake()
 }
@@ -139,22 +122,18 @@ func (k *Keyspace) Run(ctx context.Context) error {
 	tasks.Go(func() { k.watchRegister(ctx) })
 	tasks.Go(func() { k.watchPeers(ctx) })
 	tasks.Go(func() { k.reclaimFlushed(ctx) })
-	k.runSchedule(ctx)
 	tasks.Wait()
 	return nil
 }
 
-// Send answers a peer's Mutate, Flush or FlushState request. It does not block.
+// Send answers a peer's Mutate or FlushState request. It does not block.
 func (k *Keyspace) Send(call *message.Call) {
 	switch c := k.cluster.Load(); {
-	case c != nil && c.Eras != nil && call.Kind == message.FlushState:
+	case c != nil && call.Kind == message.FlushState:
 		k.answerExchange(c, call)
-	case c == nil || k.opts.Gate.Closed() || call.Kind == message.FlushState,
-		call.Kind == message.Mutate && k.cannotExpire(call.Key):
+	case c == nil || k.opts.Gate.Closed() || k.cannotExpire(call.Key):
 		call.Reply.Status = message.NotVoting
 		call.Completion.Done(call)
-	case call.Kind == message.Flush:
-		go k.serveFlush(context.Background(), c, call.Keep()) // bounded by the request's timeout
 	case !k.trustsState():
 		go k.confirmAndForward(c, call.Keep()) // bounded by the calls that a link admits
 	default:

@@ -3,7 +3,6 @@ package keyspace
 import (
 	"io"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,23 +19,25 @@ import (
 	"kai/node/record"
 )
 
-// fake is a cluster of one partition. Its two nodes, "a" and "b", share one map of records and one gate.
+// fake is a cluster of one partition. Its two nodes, "a" and "b", share one map of records, one era and one gate.
 type fake struct {
 	a, b *Keyspace
 
 	refused   error
-	scanDelay time.Duration                         // per record
+	delay     time.Duration                         // of each call of Execute on Kai's own keys
 	unknown   func(record.Op) bool                  // the operation is applied, but its reply is lost
 	intercept func(ring.NodeID, *message.Call) bool // the reply was filled in
 
 	mu      sync.Mutex
 	records map[string]record.Record
 	version record.Version
+	era     uint32
 }
 
 // withFake runs test in virtual time.
 func withFake(t *testing.T, test func(*testing.T, *fake)) {
 	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))) // eras are times, and begin after 2000
 		f := &fake{records: map[string]record.Record{}, version: 100}
 		f.a, f.b = f.newNode("a"), f.newNode("b")
 		test(t, f)
@@ -46,7 +47,9 @@ func withFake(t *testing.T, test func(*testing.T, *fake)) {
 func (f *fake) newNode(id ring.NodeID) *Keyspace {
 	k := New(Options{Self: id, Gate: f, MaxValueBytes: 100})
 	k.Attach(Cluster{
-		Partitions: 1, Quorum: ring.Quorum{N: 2, R: 2, W: 2}, Table: f, Scan: f.scan,
+		Partitions: 1, Quorum: ring.Quorum{N: 2, R: 2, W: 2}, Table: f,
+		Eras: f, Meta: noMeta{}, Horizon: time.Now, Nodes: func() []ring.NodeID { return nil },
+		Heads: func(ring.Partition, []byte, func(key, head []byte, omitted int) error) error { return nil },
 		Open:  func(session.Client) session.Session { return f },
 		Peers: func(id ring.NodeID) quorum.Replica { return fakePeer{f, id} },
 		Forwarded: func(call *message.Call) {
@@ -62,6 +65,28 @@ func (f *fake) Refusal() error { return f.refused }
 func (f *fake) Release()       {}
 func (f *fake) Close()         {}
 
+func (f *fake) Era() uint32 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.era
+}
+
+// EnterEra removes the values of clients if era is new.
+func (f *fake) EnterEra(era uint32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if era > f.era {
+		f.era = era
+		maps.DeleteFunc(f.records, func(key string, _ record.Record) bool { return !record.Internal([]byte(key)) })
+	}
+}
+
+// noMeta is a disk that keeps no metadata.
+type noMeta struct{}
+
+func (noMeta) Meta(string) ([]byte, error)                                    { return nil, nil }
+func (noMeta) PutMeta(_ string, _ []byte, done interface{ Committed(error) }) { done.Committed(nil) }
+
 func (k *Keyspace) restorer() Restorer { return Restorer{Keys: k, Open: k.Open} }
 
 func (f *fake) Configuration(ring.Partition) ring.Configuration {
@@ -69,6 +94,9 @@ func (f *fake) Configuration(ring.Partition) ring.Configuration {
 }
 
 func (f *fake) Execute(ops []record.Op, results []record.Result) time.Duration {
+	if len(ops) > 0 && record.Internal(ops[0].Key) {
+		time.Sleep(f.delay)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, op := range ops {
@@ -99,19 +127,6 @@ func (f *fake) copyRecords() map[string]record.Record {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.records)
-}
-
-func (f *fake) scan(_ ring.Partition, after []byte, visit func(key, enc []byte) error) error {
-	records := f.copyRecords()
-	for _, key := range slices.Sorted(maps.Keys(records)) {
-		if r := records[key]; key > string(after) {
-			time.Sleep(f.scanDelay)
-			if err := visit([]byte(key), record.Append(nil, []byte(key), &r)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 func (f *fake) set(key string)        { do(f, record.Set, key) }
@@ -204,10 +219,8 @@ func TestGateStopsEveryWriter(t *testing.T) {
 			if f.a.FlushAll(t.Context(), 0) == nil || f.a.FlushAll(t.Context(), time.Hour) == nil {
 				t.Errorf("%s: flush_all was accepted", state)
 			}
-			for _, kind := range []message.Kind{message.Mutate, message.Flush} {
-				if status := send(f.a, message.Request{Kind: kind, Epoch: 1}); !status.Refused() {
-					t.Errorf("%s: a peer's %v: %s", state, kind, status)
-				}
+			if status := send(f.a, message.Request{Kind: message.Mutate, Epoch: 1}); !status.Refused() {
+				t.Errorf("%s: a peer's mutation: %s", state, status)
 			}
 			if f.get("k") != "new" {
 				t.Errorf("%s: the key was changed", state)

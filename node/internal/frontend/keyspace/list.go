@@ -30,8 +30,6 @@ const (
 	resolveBatch = 8
 )
 
-var errNotUpgraded = errors.New("a node runs an earlier release that cannot list keys: finish the upgrade first")
-
 // List implements memcache.Lister. It visits every key that has a value throughout the call exactly once, and no key
 // that has none throughout. It holds one page of each replica at a time.
 func (k *Keyspace) List(ctx context.Context, visit func([]memcache.Item) error) error {
@@ -84,9 +82,6 @@ func (l *lister) retryPage(ctx context.Context, p ring.Partition, after []byte) 
 			}
 		}
 		page, err := l.page(p, after)
-		if errors.Is(err, errNotUpgraded) {
-			return page, backoff.Permanent(err)
-		}
 		if err != nil { // a get exchanges configurations with the replicas, in case the partition has moved
 			l.probe(p)
 		}
@@ -202,8 +197,6 @@ func (l *lister) askQuorum(p ring.Partition, after []byte) (pages []message.Repl
 		case len(spare) > 0:
 			calls.Send(c.Peers(spare[0]), request, replicas.Copy)
 			spare = spare[1:]
-		case reply.Status == message.Unsupported:
-			return nil, errNotUpgraded
 		default:
 			return nil, fmt.Errorf("too few replicas responded (%s): check kai status, then try again", reply.Status)
 		}

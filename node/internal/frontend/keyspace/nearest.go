@@ -14,7 +14,7 @@ import (
 // a read meets no quorum, so its node must know of the flush. A node that does not answer stops trusting its flush
 // state within a tick.
 func (k *Keyspace) awaitNearestReaders(ctx context.Context, c *Cluster) error {
-	if k.opts.NearestReaders == nil || !k.timed(k.flushes.get()) {
+	if k.opts.NearestReaders == nil {
 		return nil
 	}
 	nodes := k.opts.NearestReaders()

@@ -152,8 +152,6 @@ func (r *restore) operation(ctx context.Context, key, enc []byte) (op record.Op,
 		return op, fmt.Errorf("key %q has an expiry time: set KAI_EXPIRATION=true on all nodes", key)
 	case len(rec.Value) > opts.MaxValueBytes:
 		return op, fmt.Errorf("key %q has a value of %d bytes: raise KAI_MAX_VALUE_BYTES", key, len(rec.Value))
-	case rec.Marks != 0 && !opts.Upgraded():
-		return op, fmt.Errorf("key %q has a stale or win mark: upgrade all nodes first", key)
 	}
 	op.Kind, op.Value, op.Flags, op.Expiry, op.Marks = record.Restore, rec.Value, rec.Flags, rec.Expiry, rec.Marks
 	if r.mode == console.RestoreMissing {

@@ -7,18 +7,15 @@ import (
 	"kai/node/record"
 )
 
-func TestRestoreKeepsMarksOnceUpgraded(t *testing.T) {
+func TestRestoreKeepsMarks(t *testing.T) {
 	marked := oldValue
 	marked.Marks = record.Stale | record.Claimed
 	for _, mode := range modes {
-		for upgraded, want := range map[bool]record.Marks{false: 0, true: marked.Marks} {
-			withFake(t, func(t *testing.T, f *fake) {
-				f.a.opts.Upgraded = func() bool { return upgraded }
-				_, err := f.a.restorer().Restore(t.Context(), console.RestoreOptions{Mode: mode}, oneRecord("k", marked))
-				if got := f.copyRecords()["k"]; (err == nil) != upgraded || got.Marks != want {
-					t.Errorf("mode %v, upgraded %v: stored %+v, error %v", mode, upgraded, got, err)
-				}
-			})
-		}
+		withFake(t, func(t *testing.T, f *fake) {
+			_, err := f.a.restorer().Restore(t.Context(), console.RestoreOptions{Mode: mode}, oneRecord("k", marked))
+			if got := f.copyRecords()["k"]; err != nil || got.Marks != marked.Marks {
+				t.Errorf("mode %v: stored %+v, error %v", mode, got, err)
+			}
+		})
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"kai/node/record"
 )
 
-// inFlightLimit is how long an unanswered request is assumed to be able to take effect. flush_all and restores wait
-// this long before they report success, so that such a request cannot undo a later client write.
+// inFlightLimit is how long an unanswered request is assumed to be able to take effect. A restore waits this long
+// before it reports success, so that such a request cannot undo a later client write.
 const inFlightLimit = 10 * time.Second
 
 // retrier repeats idempotent operations until they are decided.

@@ -109,7 +109,7 @@ func abandonLargePipeline(t *testing.T, command string, encrypted bool, change f
 func TestAbandonedPipelineBeyondTheReceiveBuffer(t *testing.T) {
 	yes := func() bool { return true }
 	shared := func(order Order) func(*Options) { // a single server would apply noreply commands first
-		return func(o *Options) { o.Order, o.OrderedGroups, o.Shared = order, yes, yes }
+		return func(o *Options) { o.Order, o.Shared = order, yes }
 	}
 	set, quiet := oldSet(1000, ""), oldSet(1000, " noreply")
 	mixed := "set other 0 0 1 noreply\r\nq\r\n" + set

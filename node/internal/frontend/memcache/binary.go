@@ -184,9 +184,6 @@ func (c *conn) binaryOp(op *record.Op, quiet bool, extras []byte, cas record.Ver
 		c.op(*op, e)
 		return
 	case record.Touch, record.GetAndTouch:
-		if !c.server.opt.Upgraded() {
-			op.Kind = record.GetAndTouch // the reply has the flags and the token, which an older node's touch omits
-		}
 		e.noreply, exptime, cas = false, binary.BigEndian.Uint32(extras), 0
 		c.gets++
 	case record.Set, record.Add, record.Replace:
@@ -210,7 +207,7 @@ func (c *conn) binaryOp(op *record.Op, quiet bool, extras []byte, cas record.Ver
 		return
 	}
 	if !quiet && op.Kind != record.Delete && op.Kind != record.GetAndTouch {
-		c.askForToken(op, &e)
+		op.Mode |= record.Describe // the reply carries the token
 	}
 	c.op(*op, e)
 }

@@ -16,7 +16,6 @@ import (
 type spy struct {
 	modelSession
 	groups    []string
-	extended  bool
 	deferring bool
 }
 
@@ -32,7 +31,6 @@ func (s *spy) Execute(ops []record.Op, results []record.Result) time.Duration {
 	s.mu.Lock()
 	for i := range ops {
 		group = append(group, fmt.Sprintf("%s %s", ops[i].Kind, ops[i].Key))
-		s.extended = s.extended || ops[i].Mutates() && ops[i].Extended()
 	}
 	if len(group) > 0 {
 		s.groups = append(s.groups, strings.Join(group, ", "))
@@ -48,7 +46,7 @@ func TestGroupsOfMetaAndBinary(t *testing.T) {
 	for _, c := range []struct{ name, in, want string }{
 		{"meta batch", lines("mg a v q;ms b 1;1;get c;mg d v t"), "get a, set b, get c, get d"},
 		{"quiet meta mutations", lines("ms a 1 q;1;ms b 1 q;1;md c q;md d q;ma e q;ma f q;mg g"),
-			"set a; set b; delete c; delete d; incr e; incr f; get g"},
+			"set a, set b, delete c, delete d, incr e, incr f; get g"},
 		{"mn ends a batch", lines("ms a 1;1;mn;ms b 1;1"), "set a; set b"},
 		{"a possible claim is not batched with a set", lines("ms a 1;1;mg a N0;mg a N0"), "set a; get a, get a"},
 		{"reads never write", lines("ms a 1;1;mn;mg a v h l u t c s f k;me a;mg a R30;mg a N0"),
@@ -90,56 +88,6 @@ func TestReadsAreServedWhenClaimsAreRefused(t *testing.T) {
 	want := lines("VA 1 X;1;SERVER_ERROR unavailable (not applied): sealed")
 	if got := send(s, lines("mg a v;mg b N0")); got != want {
 		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
-func TestMixedCluster(t *testing.T) {
-	store := newSpy()
-	s := NewServer(Options{Store: store, Expiration: true, Upgraded: func() bool { return false }})
-	const old = "ms a 1 T100 F1;1;mg a v t f;mg a T900 t;ms a 1 MA;0;ma a v;ms a 1 ME;1;ms a 1 C999;1;me b;md a"
-	want := lines("HD;VA 1 t100 f1;1;HD t900;HD;VA 2;11;NS;EX;EN;HD")
-	if got := normalMeta(send(s, lines(old))); got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	refused := []string{
-		"mg a N0", "mg a R30", "mg a t T9", "md a I", "md a x", "md a C1", "ms a 1 E5;1", "ms a 1 I C5;1",
-		"ms a 1 MA N0;1", "ms a 1 MP C5;1", "ms a 1 MA s;1", "ma a N0 q", "ma a C5", "ma a T9", "ma a t",
-	}
-	for _, in := range refused {
-		if got := send(s, lines(in)); got != lineNotUpgraded {
-			t.Errorf("%s: got %q", in, got)
-		}
-	}
-	got := parseFrames(t, send(s, requests(
-		frame{opcode: opIncr, key: "n", extras: words(0, 1, 0, 0, 0)}, frame{opcode: opDelete, key: "n", cas: 5},
-	)))
-	if len(got) != 2 || got[0].status != statusTemporary || !strings.Contains(got[1].value, "upgraded") {
-		t.Errorf("binary refusals: %+v", got)
-	}
-	wantRefusals(t, s, map[string]uint64{"not_upgraded": uint64(len(refused) + 2)})
-
-	// A token is read back, unless another value has replaced the client's own.
-	s.opt.Order = OrderKey // two sets share a group
-	for _, c := range []struct {
-		in   []frame
-		lost bool
-	}{
-		{in: []frame{setFrame(opSet, "n", "1")}},
-		{in: []frame{{opcode: opIncr, key: "n", extras: words(0, 1, 0, 0, noVivify)}}},
-		{in: []frame{{opcode: opTouch, key: "n", extras: words(0)}}},
-		{in: []frame{setFrame(opSet, "n", "1"), setFrame(opSet, "n", "2")}, lost: true},
-		{in: []frame{{opcode: opAppend, key: "n", value: "1"}}, lost: true},
-	} {
-		got, want := parseFrames(t, send(s, requests(c.in...)))[0], store.records["n"].CAS
-		if c.lost {
-			want = lostToken
-		}
-		if got.status != statusOK || got.cas != uint64(want) {
-			t.Errorf("%+v: got %+v, want the token %d", c.in, got, want)
-		}
-	}
-	if store.extended {
-		t.Error("the Store received a mutation that older nodes do not know")
 	}
 }
 

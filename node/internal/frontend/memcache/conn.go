@@ -63,7 +63,7 @@ type conn struct {
 // features records what the client has used so far, which changes how its later commands are treated.
 type features struct {
 	noreply     bool // a noreply operation: the client may close without reading, and still expects it to be applied
-	followUp    bool // a command that may need followUp
+	followUp    bool // a command that may need a claim
 	quorumReads bool // kai_bulk: every read asks a quorum; measure also sets it for its own read
 	// failedMultiGet: a key of the current binary multi-get has failed, and libmemcached drops the replies behind it.
 	failedMultiGet bool
@@ -171,11 +171,7 @@ func (c *conn) op(op record.Op, e entry) {
 		return
 	}
 	if !c.startup.storeStarted {
-		c.awaitStore() // the cluster version is unknown until then
-	}
-	if needsUpgrade(&op) && !c.server.opt.Upgraded() {
-		c.say(lineNotUpgraded, false)
-		return
+		c.awaitStore()
 	}
 	if op.Kind == record.Set && !e.noreply && c.mayOnlyCreate(op.Key) {
 		op.Kind, e.onlyCreates = record.Add, true
@@ -183,12 +179,6 @@ func (c *conn) op(op record.Op, e entry) {
 	c.uses.noreply = c.uses.noreply || e.noreply
 	c.ops = append(c.ops, op)
 	c.entries = append(c.entries, e)
-}
-
-// needsUpgrade reports whether older nodes could not execute op. A read that only asks for the expiry is decided on
-// this node.
-func needsUpgrade(op *record.Op) bool {
-	return op.Extended() && (op.Kind != record.Get || op.Mode != record.Describe)
 }
 
 // say appends a fixed reply line to the batch, and counts it if it is a refusal. With noreply the entry is empty: it

@@ -31,8 +31,7 @@ type entry struct {
 	first   bool // of a retrieval's keys
 	last    bool // of them
 	// quiet omits the usual reply of a meta or binary request: a retrieval's miss, or a mutation's success.
-	quiet      bool
-	readsToken bool // see askForToken
+	quiet bool
 	// onlyCreates marks a set that runs as an add, and cutOff a failed read of a node that is cut off; see ReadGuard.
 	onlyCreates, cutOff bool
 

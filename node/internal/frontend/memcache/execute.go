@@ -244,7 +244,7 @@ func (c *conn) settleGroup(b *batch) {
 	}
 	b.results = c.admitted(b.results)
 	if c.uses.followUp {
-		b.took += c.followUp(b.group())
+		b.took += c.claim(b.group())
 	}
 }
 

@@ -3,32 +3,11 @@ package memcache
 import (
 	"bytes"
 	"slices"
-	"strconv"
 	"time"
 
 	"kai/node/internal/replication/session"
 	"kai/node/record"
 )
-
-// lostToken answers a mutation whose token cannot be known. It is older than any version, so a cas with it fails. A
-// token of 0 would be unsafe: in the binary protocol it turns the comparison off.
-const lostToken record.Version = 1
-
-// askForToken makes the result of a mutation carry its token. While older nodes may execute the mutation, followUp
-// has to read the token back.
-func (c *conn) askForToken(op *record.Op, e *entry) {
-	if op.Extended() || c.server.opt.Upgraded() {
-		op.Mode |= record.Describe
-	} else {
-		e.readsToken, c.uses.followUp = true, true
-	}
-}
-
-// followUp runs the second step that some operations of a decided group need, updates their results and returns how
-// long that took.
-func (c *conn) followUp(entries []entry, ops []record.Op, results []record.Result) time.Duration {
-	return c.claim(entries, ops, results) + c.readTokens(entries, ops, results)
-}
 
 // mayClaim reports whether an operation is a read that claim may repeat as a mutation.
 func mayClaim(e *entry, op *record.Op) bool { return e.form == formMetaGet && op.Kind == record.Get }
@@ -50,7 +29,8 @@ func claimSafeLen(entries []entry, ops []record.Op) int {
 }
 
 // claim repeats each mg that could have won as a mutation, so that consensus picks one winner. The first result is
-// dropped, and later reads of the same key are repeated behind the claim to keep their order.
+// dropped, and later reads of the same key are repeated behind the claim to keep their order. It returns how long that
+// took.
 func (c *conn) claim(entries []entry, ops []record.Op, results []record.Result) time.Duration {
 	if c.restricted != nil && c.restricted.ReadOnly {
 		return 0 // a stale value is served, and the win is left to a client that can replace it
@@ -84,35 +64,6 @@ func (c *conn) claim(entries []entry, ops []record.Op, results []record.Result) 
 	for k, i := range at {
 		if !refused || results[i].Status == record.NotFound && again[k].Mode&record.Vivify != 0 {
 			results[i] = second[k]
-		}
-	}
-	return took
-}
-
-// readTokens reads back the tokens that askForToken could not request. A token is returned only if it belongs to the
-// value that the client wrote.
-func (c *conn) readTokens(entries []entry, ops []record.Op, results []record.Result) time.Duration {
-	var at []int
-	var reads []record.Op
-	for i := range entries {
-		if status := results[i].Status; entries[i].readsToken && (status == record.Stored || status == record.Counted) {
-			results[i].CAS = lostToken
-			if ops[i].Kind != record.AppendTo && ops[i].Kind != record.Prepend {
-				at, reads = append(at, i), append(reads, record.Op{Kind: record.Get, Key: ops[i].Key})
-			}
-		}
-	}
-	if len(at) == 0 {
-		return 0
-	}
-	found, took := c.executeAgain(reads, results)
-	for k, i := range at {
-		same := found[k].Flags == ops[i].Flags && bytes.Equal(found[k].Value, ops[i].Value)
-		if results[i].Status == record.Counted {
-			same = string(bytes.TrimSpace(found[k].Value)) == strconv.FormatUint(results[i].Number, 10)
-		}
-		if same && found[k].Status == record.Found {
-			results[i].CAS = found[k].CAS
 		}
 	}
 	return took

@@ -1,8 +1,6 @@
 package memcache
 
 import (
-	"time"
-
 	"kai/node/internal/replication/session"
 	"kai/node/record"
 )
@@ -16,10 +14,9 @@ import (
 type waits uint8
 
 const (
-	waitStart  waits = 1 << iota // for a Store that is starting, however briefly (startup.go)
-	waitRate                     // for the user's rate, however briefly (rate.go)
-	waitLogin                    // behind a login, for the request timeout (login.go)
-	waitUnread                   // in the socket, while the Store cannot let writes yield; see noteTimeout
+	waitStart waits = 1 << iota // for a Store that is starting, however briefly (startup.go)
+	waitRate                    // for the user's rate, however briefly (rate.go)
+	waitLogin                   // behind a login, for the request timeout (login.go)
 )
 
 const detailGone = "the client closed its connection while the command was waiting"
@@ -40,16 +37,6 @@ func (c *conn) noteWait(w waits) { c.imposed.waited |= w }
 func (c *conn) endWait(w waits) {
 	c.noteWait(w)
 	c.closedDuring(w)
-}
-
-// noteTimeout protects newer writes during an upgrade. It recognizes a client that has waited for the reply to unread
-// input, and has then closed. One that closes on purpose does so at once.
-func (c *conn) noteTimeout(unread time.Duration) {
-	const longWait, shortestTimeout = 250 * time.Millisecond, 90 * time.Millisecond
-	yields := c.server.opt.Yields
-	if unread >= longWait && yields != nil && !yields() && c.socket.silenceBeforeClose() >= shortestTimeout {
-		c.closedDuring(waitUnread)
-	}
 }
 
 // closed reports whether the client has closed its connection, or its sending half.

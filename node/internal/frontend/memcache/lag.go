@@ -101,7 +101,6 @@ func (c *conn) measureInput(now int64) (at int64) {
 		wait = min(wait, time.Duration(now-c.input.idleSince))
 	}
 	c.reportWait(now, wait)
-	c.noteTimeout(wait)
 	c.owner.lag.note(now, wait, s.active())
 	return at
 }

@@ -135,22 +135,6 @@ func TestLargeRequestIsDatedByItsBeginning(t *testing.T) {
 	}
 }
 
-func TestOnlyATimeoutCancelsAWriteDuringAnUpgrade(t *testing.T) {
-	for _, closes := range []bool{true, false} {
-		s := newStepped(t, "plaintext", func(o *Options) { o.Yields = func() bool { return false } })
-		s.age(t, olderSet)
-		time.Sleep(2 * queueTick)
-		replies, value := lineStored, "older"
-		if closes {
-			s.halfClose(t)
-			replies, value = lineGone, ""
-		}
-		if err := s.finish(replies, value); err != nil {
-			t.Errorf("closes=%t: %v", closes, err)
-		}
-	}
-}
-
 // Further input hides the age of a command. After a pause, the Store learns how old it can be.
 func TestAPauseBoundsTheAgeOfInput(t *testing.T) {
 	for name, c := range map[string]struct {

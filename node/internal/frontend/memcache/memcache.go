@@ -89,16 +89,8 @@ type Options struct {
 	MaxExpiry time.Duration
 	// FlushAll allows flush_all (KAI_FLUSH_ALL).
 	FlushAll bool
-	// Upgraded reports whether every node can execute operations that are record.Op.Extended. Commands that need them
-	// are refused while it is false. It is called for every such command; nil means true.
-	Upgraded func() bool
 	// Order selects which pipelined commands may run concurrently (KAI_PIPELINE_ORDER).
 	Order Order
-	// OrderedGroups reports whether the Store's sessions obey session.Client.InOrder; nil means false.
-	OrderedGroups func() bool
-	// Yields, if not nil, reports whether the Store lets a late write yield to a newer one. While it does not, a write
-	// is refused if its client has timed out before it was read.
-	Yields func() bool
 	// ReadGuard, if not nil, keeps a set from replacing a value that its client may have taken for absent.
 	ReadGuard ReadGuard
 	// NearestReads sets session.Client.Nearest for users without a rule of their own (KAI_READS).
@@ -145,9 +137,6 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.Upgraded == nil {
-		o.Upgraded = func() bool { return true }
 	}
 	if o.Now == nil {
 		o.Now = time.Now

@@ -237,22 +237,3 @@ func TestUploadsGrowWithBytes(t *testing.T) {
 		t.Errorf("%d bytes held after the upload", len(c.in))
 	}
 }
-
-// Before all nodes are upgraded, a token is read back with its value, which the client never sees.
-func TestIdleReleasesValuesThatWereReadBack(t *testing.T) {
-	h := &holding{value: make([]byte, 1<<20), held: map[*holdingSession]int{}, calls: map[*holdingSession]int{}}
-	h.moved = sync.NewCond(&h.mu)
-	_, addr := start(t, Options{Store: h, Upgraded: func() bool { return false }})
-	nc := dial(t, addr)
-	io.WriteString(nc, "ms k 1 c\r\nv\r\n")
-	expect(t, nc, "HD c1\r\n")
-	io.WriteString(nc, "mn\r\n") // answered after the connection has let go
-	expect(t, nc, "MN\r\n")
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, keys := range h.held {
-		if keys > 0 {
-			t.Errorf("the Store holds %d values for an idle connection", keys)
-		}
-	}
-}

@@ -69,13 +69,13 @@ func (c *conn) metaOp(op *record.Op, r *metaRequest, e entry) {
 	default:
 		e.noreply = e.quiet
 		if r.seen.has('c') {
-			c.askForToken(op, &e)
+			op.Mode |= record.Describe
 		}
 	}
 	c.op(*op, e)
 }
 
-// metaGet makes mg a plain read unless it sets the expiry. followUp repeats a read that could win as a claim.
+// metaGet makes mg a plain read unless it sets the expiry. claim repeats a read that could win as a mutation.
 func (c *conn) metaGet(op *record.Op, r *metaRequest, flags []byte) (fault string) {
 	if fault = c.parseMetaFlags(r, flags, 2); fault != "" {
 		return fault
@@ -97,10 +97,8 @@ func (c *conn) metaGet(op *record.Op, r *metaRequest, flags []byte) (fault strin
 	}
 	if r.seen.has('T') {
 		op.Kind, op.Expiry = record.GetAndTouch, r.expiry
-		if op.Mode != 0 || c.server.opt.Upgraded() {
-			op.Mode |= record.Claim | record.SetExpiry
-		}
-		if op.Mode != 0 && !r.seen.has('v') && !r.seen.has('s') && !r.seen.has('c') {
+		op.Mode |= record.Claim | record.SetExpiry
+		if !r.seen.has('v') && !r.seen.has('s') && !r.seen.has('c') {
 			op.Kind = record.Touch // the value need not cross the network
 		}
 	}

@@ -79,13 +79,11 @@ func (s *Server) orderedLen(entries []entry, ops []record.Op) int {
 	for n < len(entries) && entries[n].form != formText && (strict || entries[n].noreply) && isWrite(&ops[n]) {
 		n++
 	}
-	if n < session.MinOrdered || !s.ordersGroups() {
+	if n < session.MinOrdered {
 		return 0
 	}
 	return n
 }
-
-func (s *Server) ordersGroups() bool { return s.opt.OrderedGroups != nil && s.opt.OrderedGroups() }
 
 // extendsOneKey reports whether ops begins with two appends, or prepends, to one key. The Store writes those together.
 func extendsOneKey(ops []record.Op) bool {

@@ -80,8 +80,8 @@ func TestConcurrentGroups(t *testing.T) {
 		{"get a b;set c 0 0 1;1;get d", "abcd", "a b c d", "abcd"},
 		{"add a 0 0 1;1;get b;set c 0 0 1;1;delete d", "a bc d", "a b c d", "abcd"},
 		{"set a 0 0 1 noreply;1;set b 0 0 1;1;set c 0 0 1 noreply;1", "a b c", "a b c", "abc"},
-		{"delete a;delete b;delete c noreply;delete d noreply", "a b c d", "a b c d", "abcd"},
-		{"incr a 1;incr b 1;decr c 1", "a b c", "a b c", "abc"},
+		{"delete a;delete b;delete c noreply;delete d noreply", "[ab] c d", "[abcd]", "abcd"},
+		{"incr a 1;incr b 1;decr c 1", "[ab] c", "a b c", "abc"},
 		{"get a;gets b;gets c;set d 0 0 1;1", "a bc d", "a b c d", "abcd"},
 		{"gat 0 a b;gats 0 c;touch d 0", "ab c d", "a b c d", "abcd"},
 		{"get a;version;get b;verbosity 1 noreply;get c", "a b c", "a b c", "a b c"},
@@ -89,7 +89,7 @@ func TestConcurrentGroups(t *testing.T) {
 	} {
 		for order, want := range map[Order]string{OrderBatch: c.batch, OrderStrict: c.strict, OrderKey: c.key} {
 			r := newRecorder(0)
-			pipeline(NewServer(Options{Store: r, Order: order}), c.lines)
+			pipeline(orderedServer(r, order), c.lines)
 			if got := strings.Join(r.groups, " "); got != want {
 				t.Errorf("%s, %s: groups %q, want %q", c.lines, order, got, want)
 			}
@@ -231,9 +231,9 @@ func (r orderedRecorder) Execute(ops []record.Op, results []record.Result) time.
 	return 0
 }
 
-func orderedServer(r *recorder, order Order, upgraded bool) *Server {
+func orderedServer(r *recorder, order Order) *Server {
 	return NewServer(Options{
-		Order: order, OrderedGroups: func() bool { return upgraded },
+		Order: order,
 		Store: session.Opener(func(client session.Client) session.Session {
 			return orderedRecorder{r, client.InOrder}
 		}),
@@ -243,29 +243,26 @@ func orderedServer(r *recorder, order Order, upgraded bool) *Server {
 func TestOrderedGroups(t *testing.T) {
 	const quiet = "delete a noreply;incr b 1 noreply;ms c 1 q;1;set a 0 0 1 noreply;1"
 	for _, c := range []struct {
-		lines    string
-		order    Order
-		upgraded bool
-		want     string
+		lines string
+		order Order
+		want  string
 	}{
-		{quiet + ";set d 0 0 1;1;get e", OrderBatch, true, "[abca] de"},
-		{quiet + ";set d 0 0 1;1;get e", OrderStrict, true, "[abcad] e"},
-		{quiet, OrderKey, true, "abc a"},
-		{strings.Repeat("append a 0 0 1 noreply;1;", 4) + "get a", OrderKey, true, "[aaaa] a"},
-		{quiet, OrderBatch, false, "a b c a"},
-		{quiet + ";mn;" + quiet, OrderBatch, true, "[abca] [abca]"},
-		{"delete a noreply;delete b noreply;delete c noreply;get d", OrderBatch, true, "a b c d"},
-		{"delete a;delete b;delete c;delete d", OrderBatch, true, "[abcd]"},
-		{"delete a;delete b;delete c;delete d", OrderKey, true, "abcd"},
-		{"get a;ms b 1;1;get c d", OrderBatch, true, "abcd"},
-		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, true, "[bd] ace"},
-		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, false, "abc de"},
-		{"ms a 1;1;get b;ms c 1;1;ms d 1;1;get a;ms e 1;1;ms b 1;1", OrderBatch, true, "[acde] ba b"},
-		{"gat 0 a b c d", OrderBatch, true, "abcd"},
-		{"gat 0 a b c d", OrderStrict, true, "a b c d"},
+		{quiet + ";set d 0 0 1;1;get e", OrderBatch, "[abca] de"},
+		{quiet + ";set d 0 0 1;1;get e", OrderStrict, "[abcad] e"},
+		{quiet, OrderKey, "abc a"},
+		{strings.Repeat("append a 0 0 1 noreply;1;", 4) + "get a", OrderKey, "[aaaa] a"},
+		{quiet + ";mn;" + quiet, OrderBatch, "[abca] [abca]"},
+		{"delete a noreply;delete b noreply;delete c noreply;get d", OrderBatch, "a b c d"},
+		{"delete a;delete b;delete c;delete d", OrderBatch, "[abcd]"},
+		{"delete a;delete b;delete c;delete d", OrderKey, "abcd"},
+		{"get a;ms b 1;1;get c d", OrderBatch, "abcd"},
+		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, "[bd] ace"},
+		{"ms a 1;1;get b;ms c 1;1;ms d 1;1;get a;ms e 1;1;ms b 1;1", OrderBatch, "[acde] ba b"},
+		{"gat 0 a b c d", OrderBatch, "abcd"},
+		{"gat 0 a b c d", OrderStrict, "a b c d"},
 	} {
 		r := newRecorder(0)
-		pipeline(orderedServer(r, c.order, c.upgraded), c.lines)
+		pipeline(orderedServer(r, c.order), c.lines)
 		if got := strings.Join(r.groups, " "); got != c.want {
 			t.Errorf("%s, %s: groups %q, want %q", c.lines, c.order, got, c.want)
 		}
@@ -285,7 +282,7 @@ func TestNoreplyIsRetriedInItsPlaceInAnOrderedGroup(t *testing.T) {
 		for _, key := range "abcdefg" {
 			lines += "delete " + string(key) + " noreply;"
 		}
-		pipeline(orderedServer(r, OrderBatch, true), lines+"version")
+		pipeline(orderedServer(r, OrderBatch), lines+"version")
 		if got, want := strings.Join(r.groups, " "), "[abc] c c [defg]"; got != want {
 			t.Errorf("groups %q, want %q", got, want)
 		}
@@ -298,7 +295,7 @@ func TestWritesOfABatchKeepTheirOrderAroundAFailure(t *testing.T) {
 	r.fail = func(op *record.Op) (record.Result, bool) {
 		return record.Result{Status: record.Unavailable}, string(op.Key) == "c"
 	}
-	got := pipeline(orderedServer(r, OrderBatch, true),
+	got := pipeline(orderedServer(r, OrderBatch),
 		"set a 0 0 1;1;get a b;set c 0 0 1;2;get d;set e 0 0 1;3;set f 0 0 1;4;get e;set e 0 0 1;5;get e")
 	want := "STORED;VALUE a 0 1;1;END;SERVER_ERROR unavailable (not applied);END;STORED;STORED;VALUE e 0 1;3;END;" +
 		"STORED;VALUE e 0 1;5;END;"

@@ -34,7 +34,6 @@ const (
 	lineGetTooLong   = "CLIENT_ERROR line too long: the limit is 64 MiB; send fewer keys in one get\r\n"
 	lineGetBusy      = "SERVER_ERROR unavailable (not applied): too many large gets; retry or send fewer keys\r\n"
 	lineGetStalled   = "CLIENT_ERROR line incomplete after 150 s; check the network or send fewer keys\r\n"
-	lineNotUpgraded  = "SERVER_ERROR unavailable (not applied): this command needs all nodes upgraded\r\n"
 	lineShuttingDown = "SERVER_ERROR unavailable (not applied): the node is shutting down; use another node\r\n"
 )
 

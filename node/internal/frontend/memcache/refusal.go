@@ -30,7 +30,6 @@ const (
 	causeClientStalled
 	causeShuttingDown
 	causeOverloaded
-	causeNotUpgraded
 	causeProxyHeader
 	causeTLSRequired
 	causeTLSHandshake
@@ -64,7 +63,6 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeOverloaded:         {"overloaded", "write more slowly, check the nodes' disks and CPU, or raise KAI_MEMORY_LIMIT"},
 	causeClientGone:         {"client_gone", "find out why the node was slow or paused, or raise the client's timeout"},
 	causeUnread:             {"unread_value", "find out why reads failed; a client can get the key and set it again"},
-	causeNotUpgraded:        {"not_upgraded", "finish the rolling upgrade, or remove the nodes of the earlier release"},
 
 	causeTLSRequired:     {"tls_required", "turn on TLS in the client, or set KAI_TLS_MODE=optional while it migrates"},
 	causeTLSHandshake:    {"tls_handshake", "check the certificates of the node and the client; the log has the error"},
@@ -138,8 +136,6 @@ func causeOf(line string, noreply bool) (cause, bool) {
 		return causeFlushDisabled, true
 	case lineTooLong, lineGetTooLong, lineGetBusy:
 		return causeLineTooLong, true
-	case lineNotUpgraded:
-		return causeNotUpgraded, true
 	case lineTLSRequired:
 		return causeTLSRequired, true
 	case lineTLSOff:

@@ -18,7 +18,7 @@ func scriptsAroundAClient(t *testing.T) error {
 	const scripts = 8
 	store := &starting{started: make(chan struct{})}
 	o := permissive(newModel())
-	o.AwaitStart, o.Upgraded = store.await, store.isStarted
+	o.AwaitStart = store.await
 	s, addr := start(t, o)
 	stays := dial(t, addr)
 	var left []net.Conn

@@ -25,7 +25,7 @@ func closeDuringWait(t *testing.T, request string, encrypted bool) (replies, sto
 	t.Helper()
 	store := &starting{started: make(chan struct{})}
 	o := permissive(newModel())
-	o.AwaitStart, o.Upgraded = store.await, store.isStarted
+	o.AwaitStart = store.await
 	var config *tls.Config
 	if encrypted {
 		config = withTLS(t, &o)

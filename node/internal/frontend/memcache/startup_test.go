@@ -28,20 +28,11 @@ func (s *starting) await(ctx context.Context) (waited, started bool) {
 	return true, true
 }
 
-func (s *starting) isStarted() bool {
-	select {
-	case <-s.started:
-		return true
-	default:
-		return false
-	}
-}
-
 func startWaking(t *testing.T) (store *starting, addr string) {
 	t.Helper()
 	store = &starting{started: make(chan struct{})}
 	o := permissive(newModel())
-	o.AwaitStart, o.Upgraded = store.await, store.isStarted
+	o.AwaitStart = store.await
 	_, addr = start(t, o)
 	return store, addr
 }
@@ -56,7 +47,7 @@ func sendText(t *testing.T, w io.Writer, text string) {
 func TestCommandsWaitForTheStoreToStart(t *testing.T) {
 	for request, reply := range map[string]string{
 		"set k 0 0 1\r\nv\r\nget k\r\n": "STORED\r\nVALUE k 0 1\r\nv\r\nEND\r\n",
-		"ma n N0 J7 v\r\n":              "VA 1\r\n7\r\n", // it needs the cluster version
+		"ma n N0 J7 v\r\n":              "VA 1\r\n7\r\n",
 		"flush_all\r\n":                 "OK\r\n",
 	} {
 		store, addr := startWaking(t)

@@ -33,10 +33,10 @@ func (*loadedServer) Release()                              {}
 func (*loadedServer) Close()                                {}
 
 func (s *loadedServer) Execute(ops []record.Op, results []record.Result) time.Duration {
-	if !s.hurried.Load() {
-		time.Sleep(10 * time.Millisecond)
-	}
 	for i := range ops {
+		if !s.hurried.Load() && (i == 0 || ops[i].Mutates()) {
+			time.Sleep(10 * time.Millisecond)
+		}
 		switch {
 		case s.fails.Load():
 			results[i] = record.Result{Status: record.Unknown}

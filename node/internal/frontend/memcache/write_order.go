@@ -24,14 +24,14 @@ type subset struct {
 func isWrite(op *record.Op) bool { return op.Mutates() && op.Kind != record.GetAndTouch }
 
 // writesFirstLen shortens an explicit batch so that its writes can precede its reads: no write follows a read of its
-// key. several reports that more than one write is left. A Store without ordered groups gets one write at a time.
+// key. several reports that more than one write is left.
 func (s *Server) writesFirstLen(ops []record.Op) (n int, several bool) {
 	writes := 0
 	for i := range ops {
 		if !isWrite(&ops[i]) {
 			continue
 		}
-		if writes == 1 && !s.ordersGroups() || writes < i && readsKey(ops[:i], ops[i].Key) {
+		if writes < i && readsKey(ops[:i], ops[i].Key) {
 			return i, writes > 1
 		}
 		writes++

@@ -11,6 +11,7 @@ import (
 
 	"kai/discovery"
 	"kai/node/internal/base/ring"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/frontend/users"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/replication/replicas"
@@ -116,7 +117,13 @@ func (l *loader) checkRanges(c *Config) {
 	const year = 365 * day
 	between(l, "KAI_BOOTSTRAP_EXPECT", c.BootstrapExpect, 1, 256)
 	between(l, "KAI_VNODES", c.VNodes, 1, 4096)
-	between(l, "KAI_HOLD_CLUSTER_VERSION", c.HoldClusterVersion, 0, 255)
+	if hold := c.HoldClusterVersion; hold > 0 && hold < int(upgrade.Oldest) {
+		l.rejectWith("KAI_HOLD_CLUSTER_VERSION",
+			fmt.Sprintf("is below %d, the lowest cluster version of this build", upgrade.Oldest),
+			"remove the setting; the cluster then rises, and can no longer go back to a release before 0.7.0")
+	} else {
+		between(l, "KAI_HOLD_CLUSTER_VERSION", hold, 0, 255)
+	}
 	between(l, "KAI_MOVES", c.Moves, 1, 1000)
 	between(l, "KAI_MAX_CONNECTIONS", c.MaxConnections, 1, 1_000_000)
 	between(l, "KAI_MAX_VALUE_BYTES", c.MaxValueBytes, 1, ValueLimit)

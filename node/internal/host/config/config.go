@@ -47,7 +47,7 @@ type Config struct {
 	// RequireData does not affect a node that joins a cluster, or resumes one from the bucket.
 	RequireData bool `env:"KAI_REQUIRE_DATA" envDefault:"false" agree:"no" topic:"common" means:"Never bootstrap an empty cluster; set it once the cluster exists, so that a missing mount or a wrong prefix cannot look like a new store" want:"true or false"`
 
-	HoldClusterVersion int `env:"KAI_HOLD_CLUSTER_VERSION" envDefault:"0" agree:"no" topic:"cluster" means:"Cluster version above which this node does not let the cluster rise, so that a downgrade stays possible; 0 lets it rise once all nodes are upgraded" want:"0, or a cluster version from 1 to 255"`
+	HoldClusterVersion int `env:"KAI_HOLD_CLUSTER_VERSION" envDefault:"0" agree:"no" topic:"cluster" means:"Cluster version above which this node does not let the cluster rise, so that a downgrade stays possible; 0 lets it rise once all nodes are upgraded" want:"0, or a cluster version from 6 to 255"`
 
 	Quorum ring.Quorum `env:"KAI_QUORUM" envDefault:"3:2:2" agree:"fixed" topic:"cluster" means:"N:R:W, the replicas per record, the read quorum and the write quorum; a read needs the larger of R and W; fixed at bootstrap" want:"N:R:W with R+W>N and W>N/2, such as 3:2:2"`
 

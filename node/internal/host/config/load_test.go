@@ -50,7 +50,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_BOOTSTRAP_EXPECT": "3", "KAI_QUORUM": "5:3:3", "KAI_PARTITIONS": "64", "KAI_VNODES": "8", "KAI_ZONE": "a",
 		"KAI_DURABILITY": "interval", "KAI_REQUEST_TIMEOUT": "500ms", "KAI_MAX_VALUE_BYTES": "2MiB", "KAI_MAX_CONNECTIONS": "7",
 		"KAI_CACHE_BYTES": "0", "KAI_EXPIRATION": "true", "KAI_FLUSH_ALL": "1", "KAI_GOSSIP_KEY": "MTIzNDU2Nzg5YWJjZGVmMA, MDEyMzQ1Njc4OWFiY2RlZg==",
-		"KAI_LOG_LEVEL": "DEBUG", "KAI_LOG_FORMAT": "text", "KAI_REPLACE_AFTER": "10s", "KAI_MOVES": "3", "KAI_HOLD_CLUSTER_VERSION": "2", "KAI_DRAIN_TIMEOUT": "1m", "KAI_SHUTDOWN_DELAY": "30s", "KAI_WEIGHT": "2.5",
+		"KAI_LOG_LEVEL": "DEBUG", "KAI_LOG_FORMAT": "text", "KAI_REPLACE_AFTER": "10s", "KAI_MOVES": "3", "KAI_HOLD_CLUSTER_VERSION": "6", "KAI_DRAIN_TIMEOUT": "1m", "KAI_SHUTDOWN_DELAY": "30s", "KAI_WEIGHT": "2.5",
 		"KAI_PURGE_AFTER": "2m", "KAI_TRANSFER_RATE": "2MiB", "KAI_BACKUP_URL": "file:///b", "KAI_BACKUP_INTERVAL": "10m", "KAI_BACKUP_KEEP": "5", "KAI_BACKUP_KEY": "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=", "KAI_BACKUP_UPLOAD_RATE": "3MiB", "KAI_BACKUP_DOWNLOAD_RATE": "64KiB",
 		"KAI_BACKUP_KEEP_HOURLY": "48", "KAI_BACKUP_KEEP_DAILY": "14", "KAI_BACKUP_KEEP_WEEKLY": "8",
 		"KAI_BACKUP_ALLOW_UNAUTHENTICATED": "no", "KAI_BACKUP_REQUIRE_SIGNED": "yes", "KAI_BACKUP_SCRUB_PERIOD": "1d",
@@ -81,7 +81,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		t.Errorf("listeners %v %v %v %v", c.Listen, c.PeerListen, c.GossipListen, c.AdminListen)
 	}
 	if c.Quorum != (ring.Quorum{N: 5, R: 3, W: 3}) || c.RequestTimeout != 500*time.Millisecond || c.TraceSlow != 20*time.Millisecond || c.TraceRatio != 0.25 || c.MaxValueBytes != 2<<20 ||
-		c.Weight != 2500 || c.ReplaceAfter != 10*time.Second || c.Moves != 3 || c.HoldClusterVersion != 2 || c.DrainTimeout != time.Minute || c.ShutdownDelay != 30*time.Second || c.PurgeAfter != 2*time.Minute || c.TransferRate != 2<<20 || c.BackupURL != "file:///b" || c.BackupInterval != 10*time.Minute || c.BackupKeep != 5 || len(c.BackupKey.Bytes()) != 32 || c.BackupUploadRate != 3<<20 || c.BackupDownloadRate != 64<<10 || c.CacheBytes != 0 || !c.Expiration || !c.FlushAll || c.LogLevel.Level() != slog.LevelDebug || c.LogFormat != LogText ||
+		c.Weight != 2500 || c.ReplaceAfter != 10*time.Second || c.Moves != 3 || c.HoldClusterVersion != 6 || c.DrainTimeout != time.Minute || c.ShutdownDelay != 30*time.Second || c.PurgeAfter != 2*time.Minute || c.TransferRate != 2<<20 || c.BackupURL != "file:///b" || c.BackupInterval != 10*time.Minute || c.BackupKeep != 5 || len(c.BackupKey.Bytes()) != 32 || c.BackupUploadRate != 3<<20 || c.BackupDownloadRate != 64<<10 || c.CacheBytes != 0 || !c.Expiration || !c.FlushAll || c.LogLevel.Level() != slog.LevelDebug || c.LogFormat != LogText ||
 		c.PipelineOrder != memcache.OrderStrict || !c.BackupRequireSigned || c.BackupScrubPeriod != day ||
 		c.LatencyBudget != 25*time.Millisecond || c.Reads != ReadsNearest || !c.RequireData ||
 		c.SocketMode != 0o666 || c.MaxExpiry != day ||
@@ -133,6 +133,7 @@ func TestLoadRefuses(t *testing.T) {
 		{"KAI_CACHE_BYTES", "-1", "size"},
 		{"KAI_CACHE_BYTES", "9223372036854775807TiB", "too large"},
 		{"KAI_EXPIRATION", "yes please", "true nor false"},
+		{"KAI_HOLD_CLUSTER_VERSION", "5", "is below 6"},
 		{"KAI_GOSSIP_KEY", "c2VjcmV0", "holds 6 bytes"},
 		{"KAI_GOSSIP_KEY", "s3cr3t!!", "base64"},
 		{"KAI_GOSSIP_KEY", "MDEyMzQ1Njc4OWFiY2RlZg==,", "holds 0 bytes"},

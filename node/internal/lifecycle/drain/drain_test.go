@@ -41,8 +41,7 @@ func TestStop(t *testing.T) {
 		err               error
 		after             time.Duration
 	}{
-		"restart":                        {size: 3},
-		"restart beside a released peer": {size: 3, before: func(w *world) { w.node("b").released.Store(true) }},
+		"restart": {size: 3},
 		"restart before a link is up": {size: 3, before: func(w *world) {
 			w.node("b").failed.Store(true)
 			time.AfterFunc(second/2, func() { w.node("b").failed.Store(false) })
@@ -51,8 +50,6 @@ func TestStop(t *testing.T) {
 			w.node("b").down.Store(true)
 			time.AfterFunc(3*second/2, func() { w.node("b").down.Store(false) })
 		}},
-		"no lingering for a released peer": {size: 3, snapshot: true,
-			before: func(w *world) { w.node("b").released.Store(true); w.node("b").draining.Store(true) }},
 		"shutdown delay": {size: 3, tune: func(o *Options, _ *Cluster) { o.ShutdownDelay = time.Minute }, after: time.Minute},
 		"handover":       {size: 4, before: moveAfter(5*second, "bcd"), drained: true, after: 6 * second},
 		"stuck handover": {size: 4, after: drainTimeout},

@@ -203,7 +203,7 @@ func (s *stop) snapshot(ctx context.Context) State {
 func (s *stop) quiesce(ctx context.Context) error {
 	var quiet streak
 	s.refresh(ctx)
-	for s.risk.anyPeer(absent, staying, leaving, exiting, oldDraining) {
+	for s.risk.anyPeer(absent, staying, leaving, exiting) {
 		wait := min(s.o.RequestTimeout, time.Until(s.deadline())/2)
 		if s.quorumBack() || quiet.lasts(!s.risk.anyPeer(exiting), wait) {
 			break

@@ -113,9 +113,9 @@ type Backup struct {
 	// FinalIncrement is Final without reading back the packs that the snapshot reuses. Hibernations use it.
 	FinalIncrement func(ctx context.Context, name string, turn func(partition int) time.Duration) error
 	// Tail uploads what the continuous backup lacks, and records a hibernation that resumes from the log. The error is
-	// errors.ErrUnsupported if the cluster cannot use that. It is backup.ErrDamaged if the snapshot that the log
-	// extends is, whether or not the tail was recorded. After a success, base is the snapshot that this node has
-	// verified. Another node's tail may have been recorded first. Tail is nil without continuous backup.
+	// backup.ErrDamaged if the snapshot that the log extends is, whether or not the tail was recorded. After a success,
+	// base is the snapshot that this node has verified. Another node's tail may have been recorded first. Tail is nil
+	// without continuous backup.
 	Tail func(context.Context, Tail) (base string, err error)
 	// FinishLog uploads the records of the frozen replica that the continuous backup may lack. It is nil if Tail is.
 	FinishLog func(context.Context) (records int, err error)

@@ -52,8 +52,6 @@ func (r Remote) DrainNode(ctx context.Context, node string, on, shrink bool) (co
 	switch {
 	case err == nil:
 		return result, nil
-	case errors.Is(err, query.ErrUnsupported):
-		return result, fmt.Errorf("node %s runs an earlier release: use kai drain --node %s", node, node)
 	case errors.Is(err, query.ErrTimeout):
 		return result, fmt.Errorf("node %s did not answer in time, and may have followed the request: "+
 			"check kai status, or repeat it", node)

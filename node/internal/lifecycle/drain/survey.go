@@ -30,7 +30,7 @@ const (
 	flagDeadline             // the sender is handing over under a hard deadline
 )
 
-// Hibernation flags of a reply. Releases up to 0.3.0 take any flag for the first.
+// Hibernation flags of a reply.
 const (
 	flagHibernates = 1 << iota
 	flagLocked
@@ -47,9 +47,6 @@ const (
 	exiting                 // still accepts writes, but is about to exit or freeze
 	uploading               // is frozen and is taking a final snapshot
 	finished                // is frozen and needs nothing more from its peers
-
-	// oldDraining is never sent. It stands for a draining node of a build without final snapshots.
-	oldDraining stance = 255
 )
 
 func (s stance) writable() bool { return s != absent && s != uploading && s != finished }
@@ -107,7 +104,6 @@ func (d *Drainer) Answer(call *message.Call) {
 		items[len(items)-1] |= flagWaking
 	}
 	items = binary.LittleEndian.AppendUint32(items, a.joined)
-	// Releases that do not know these last bytes ignore them.
 	var last [3]byte
 	for i, set := range []bool{a.damaged, a.hasInput, a.noreply} {
 		if set {
@@ -178,42 +174,37 @@ func (d *Drainer) HasDeadline(id ring.NodeID) bool {
 func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernation uint32) map[ring.NodeID]answer {
 	d.note(d.o.Self, flags)
 	d.join(hibernation)
-	draining := map[ring.NodeID]bool{} // has an entry for each node to ask
+	ask := map[ring.NodeID]bool{}
 	for _, id := range replicas.Nodes(cluster.Configurations(c.Table)...) {
-		draining[id] = false
+		ask[id] = true
 	}
 	for _, info := range d.o.View().Nodes {
 		if info.Alive && info.Slot >= 0 {
-			draining[info.ID] = info.Draining
+			ask[info.ID] = true
 		}
 	}
-	delete(draining, d.o.Self)
+	delete(ask, d.o.Self)
 
 	request := message.Request{Kind: message.Report, Timeout: d.o.Timing.SurveyTimeout}
 	field.SetSurvey(&request, field.Survey{Flags: flags, Hibernation: hibernation, Sender: d.o.Self})
-	replies := replicas.AskEach(ctx, c.Peers, slices.Sorted(maps.Keys(draining)), request)
+	replies := replicas.AskEach(ctx, c.Peers, slices.Sorted(maps.Keys(ask)), request)
 	answers := map[ring.NodeID]answer{d.o.Self: d.ownAnswer()}
 	for id, reply := range replies {
-		answers[id] = parseAnswer(&reply, draining[id])
+		answers[id] = parseAnswer(&reply)
 	}
 	return answers
 }
 
-// parseAnswer decodes a reply. For a build without surveys, the gossiped drain flag stands in for the stance.
-func parseAnswer(reply *message.Reply, draining bool) answer {
+// parseAnswer decodes a reply. A node without a valid one is absent.
+func parseAnswer(reply *message.Reply) answer {
 	body, tagged := bytes.CutPrefix(reply.Items, []byte(field.SurveyTag))
-	switch {
-	case reply.Status != message.OK && reply.Status != message.Unsupported:
+	if reply.Status != message.OK || !tagged || len(body) < 14 {
 		return answer{}
-	case tagged && len(body) >= 14:
-		return answer{
-			stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
-			hibernates: body[9] != 0, locked: body[9]&flagLocked != 0, waking: body[9]&flagWaking != 0,
-			joined: binary.LittleEndian.Uint32(body[10:]), damaged: len(body) > 14 && body[14] != 0,
-			hasInput: len(body) > 15 && body[15] != 0, noreply: len(body) > 16 && body[16] != 0,
-		}
-	case draining:
-		return answer{stance: oldDraining}
 	}
-	return answer{stance: staying}
+	return answer{
+		stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
+		hibernates: body[9] != 0, locked: body[9]&flagLocked != 0, waking: body[9]&flagWaking != 0,
+		joined: binary.LittleEndian.Uint32(body[10:]), damaged: len(body) > 14 && body[14] != 0,
+		hasInput: len(body) > 15 && body[15] != 0, noreply: len(body) > 16 && body[16] != 0,
+	}
 }

@@ -71,8 +71,7 @@ func (s *stop) recordTail(ctx context.Context) {
 			_, err := s.current(ctx, s.c)
 			return cmp.Or(failed, err)
 		})
-		if err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, errQuorumBack) ||
-			errors.Is(err, errors.ErrUnsupported) {
+		if err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, errQuorumBack) {
 			break
 		}
 	}
@@ -92,7 +91,7 @@ func (s *stop) recordTail(ctx context.Context) {
 		s.resumable = true
 		s.o.Logger.Info("the cluster is resumable: the bucket holds every acknowledged write",
 			"hibernation", s.hibernation, "after", s.elapsed())
-	case err != nil && ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported):
+	case err != nil && ctx.Err() == nil:
 		s.o.Logger.Warn("cannot hibernate from the continuous backup; the cluster is resumable only once its final "+
 			"snapshot is complete", "error", err)
 	}

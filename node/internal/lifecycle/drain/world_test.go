@@ -36,11 +36,11 @@ type fakeNode struct {
 	noreply  atomic.Bool
 	portEnds atomic.Pointer[time.Time]
 
-	down, failed, released, frozen atomic.Bool
-	signal                         chan struct{}
-	log                            bytes.Buffer
-	result                         Result
-	took                           time.Duration
+	down, failed, frozen atomic.Bool
+	signal               chan struct{}
+	log                  bytes.Buffer
+	result               Result
+	took                 time.Duration
 }
 
 // portTakes is how long a client port takes to end.
@@ -168,8 +168,6 @@ func (n *fakeNode) Send(call *message.Call) {
 			panic("invalid survey")
 		case n.down.Load():
 			call.Reply.Status = message.Unreachable
-		case n.released.Load():
-			call.Reply = message.Reply{Status: message.OK, Items: make([]byte, 64)}
 		default:
 			n.Answer(call)
 			return

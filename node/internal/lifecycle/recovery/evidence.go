@@ -53,10 +53,7 @@ func (r *Recoverer) checkQuorumLost(s *sight, live []ring.NodeInfo) error {
 	if !s.member {
 		return nil
 	}
-	node := r.o.Node()
-	switch lost := node.Lost(); {
-	case !node.Upgraded():
-		return errors.New("the cluster version is below 3; run kai recover")
+	switch lost := r.o.Node().Lost(); {
 	case !r.anyHoldsData(live):
 		return nil
 	case lost.Refused != "":

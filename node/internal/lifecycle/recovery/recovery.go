@@ -39,8 +39,6 @@ var ErrRecovered = errors.New("the cluster has lost a quorum and continues from 
 type Node interface {
 	// Lost is what kai recover would report.
 	Lost() console.Recovery
-	// Upgraded reports whether every node of the cluster takes part in recoveries.
-	Upgraded() bool
 	// Upload adds the records that were written since a recovery point to the log, and returns the node's flush era.
 	Upload(ctx context.Context, point time.Time) (era uint32, err error)
 }
@@ -74,8 +72,6 @@ type Options struct {
 
 	// Poll is the interval at which an undisturbed node looks at the bucket.
 	Poll time.Duration
-	// MarksCalls reports whether every node of the cluster writes the object that backup.Generation.Called reads.
-	MarksCalls func() bool
 	// MemoryBytes bounds the records that are held while the log is applied.
 	MemoryBytes int64
 	// ReadBackBytes is optional; see lost.Workflow.

@@ -78,13 +78,12 @@ func (w *watcher) idle() bool {
 		!w.lacksQuorum(s.Generation, member)
 }
 
-// uncalled reports whether one read shows that a poll, with its listing, would find nothing new. An empty node of 0.3.0
-// calls without the mark, but then runs the probe. Only a node that was paused or has failed can have missed that.
+// uncalled reports whether one read shows that a poll, with its listing, would find nothing new. A node that was
+// paused or has failed polls in any case, because it may have missed a whole roll call.
 func (w *watcher) uncalled(ctx context.Context) bool {
 	s := w.sight.Load()
 	paused := time.Since(w.looked) > 2*w.o.Poll
-	marked := w.o.MarksCalls != nil && w.o.MarksCalls()
-	if !marked || paused || len(*w.losses.Load()) > 0 || time.Since(s.at) > tidyEvery {
+	if paused || len(*w.losses.Load()) > 0 || time.Since(s.at) > tidyEvery {
 		return false
 	}
 	w.looked = time.Now()

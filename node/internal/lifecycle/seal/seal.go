@@ -71,8 +71,8 @@ type Cluster struct {
 	// Loading reports whether the node is still loading the cluster's initial snapshot. Operator requests are refused
 	// until then. It may be nil.
 	Loading func() bool
-	// Locks reports whether a suspension may shut out earlier releases; see Locked. It may be nil.
-	Locks func() bool
+	// Locks says that suspensions are stored with lockedPrefix; see Locked.
+	Locks bool
 }
 
 // Seal changes the seal state in a safe order. It implements web.Sealer and is safe for concurrent use.

@@ -56,7 +56,7 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 		if err := s.enforce(c.Replica, console.SealOpen); err != nil {
 			return err
 		}
-		stored, locked := fmt.Sprintf(suspensionFormat, number), s.Locked() || c.Locks != nil && c.Locks()
+		stored, locked := fmt.Sprintf(suspensionFormat, number), s.Locked() || c.Locks
 		if locked {
 			stored = lockedPrefix + stored
 		}

@@ -48,7 +48,7 @@ func TestSuspension(t *testing.T) {
 func TestEarlierReleasesRefuseALockedSuspension(t *testing.T) {
 	m := &machine{}
 	s := m.boot(t)
-	s.cluster.Load().Locks = func() bool { return true }
+	s.cluster.Load().Locks = true
 	if err := s.Suspend(t.Context(), 2, 0); err != nil {
 		t.Fatal(err)
 	}

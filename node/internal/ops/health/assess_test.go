@@ -70,6 +70,10 @@ func silence(f *Facts, why, state string, nodes ...int) {
 	}
 }
 
+func sealed(seal console.SealState) func(*Report) {
+	return func(r *Report) { r.Seal, r.Lifecycle.State = seal, string(lifecycle.Sealed) }
+}
+
 func lostInGossip(f *Facts, nodes ...int) {
 	for _, i := range nodes {
 		f.Nodes[i].State, f.Nodes[i].Alive = console.NodeDead, false
@@ -170,16 +174,17 @@ func TestVerdict(t *testing.T) {
 		}, degraded, "1 node cannot join", "KAI_BACKUP_URL", "cannot_join:error"},
 		{"another node still loads", 3, func(f *Facts) { loading(f.Nodes[1].Report) },
 			degraded, "under-replicated because 1 node is loading", "Wait", "under_replicated:error loading:info"},
-		{"quiet", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = console.SealQuiet }) },
+		{"quiet", 3, func(f *Facts) { each(f, sealed(console.SealQuiet)) },
 			unavailable, "The cluster is sealed", "--undo", "sealed:critical"},
-		{"one node quiet", 3, func(f *Facts) { f.Nodes[1].Report.Seal = console.SealQuiet },
+		{"one node quiet", 3, func(f *Facts) { sealed(console.SealQuiet)(f.Nodes[1].Report) },
 			degraded, "1 node refuses writes (sealed)", "--undo", "sealed:error"},
-		{"sealed", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = console.SealSet }) },
+		{"sealed", 3, func(f *Facts) { each(f, sealed(console.SealSet)) },
 			unavailable, "The cluster is sealed", "--undo", "sealed:critical no_write_quorum:critical"},
-		{"ended", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = console.SealEnded }) },
+		{"ended", 3, func(f *Facts) { each(f, sealed(console.SealEnded)) },
 			unavailable, "The cluster has ended", "next generation", "ended:critical no_write_quorum:critical"},
 		{"hibernating", 3, func(f *Facts) {
 			f.Nodes[0].Report.Hibernating = true
+			f.Nodes[0].Report.Lifecycle.State = string(lifecycle.Hibernating)
 			silence(f, console.SilentDown, console.NodeLeft, 1, 2)
 		}, unavailable, "The cluster is hibernating", "resumes",
 			"hibernating:critical no_quorum:critical node_stopped:warning"},
@@ -207,10 +212,9 @@ func TestVerdict(t *testing.T) {
 			f.Placement, f.Nodes[3].Partitions = consecutive(3, 12), 0
 			silence(f, console.SilentDown, console.NodeDead, 3)
 		}, healthy, "Every partition", "", "node_replaced:info"},
-		{"earlier release", 3, func(f *Facts) {
-			silence(f, console.SilentUnsupported, console.NodeAlive, 1, 2)
+		{"mixed releases", 3, func(f *Facts) {
 			f.Nodes[1].Version, f.Nodes[2].Version = "v1", "v1"
-		}, healthy, "2 nodes could not be fully checked", "1 warning", "mixed_versions:warning not_checked:info"},
+		}, healthy, "Every partition", "1 warning", "mixed_versions:warning"},
 		{"slow to report", 3, func(f *Facts) { silence(f, console.SilentTimeout, console.NodeAlive, 1) },
 			healthy, "1 node could not be fully checked", "1 warning", "node_silent:warning"},
 		{"another node is cut off", 3,
@@ -383,33 +387,6 @@ func TestSharedSettingsRevealOnlyWhetherASecretIsSet(t *testing.T) {
 	})
 	if want := "map[KAI_ADMIN_TOKEN:set KAI_EXPIRATION:true KAI_GOSSIP_KEY:not set]"; fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
-	}
-}
-
-func TestStatusOfAnEarlierRelease(t *testing.T) {
-	status := func(linkUp bool, reasons ...string) console.Status {
-		f := flawless(3)
-		st := f.Status
-		st.Ready, st.Reasons = len(reasons) == 0, reasons
-		for _, n := range f.Nodes {
-			st.Nodes = append(st.Nodes, n.Node)
-		}
-		st.Links = []console.Link{{Node: "n1", Up: linkUp}, {Node: "n2", Up: linkUp}}
-		return st
-	}
-	oneDown, cutOff := status(true), status(false, "no quorum in reach for 12 of 12 partitions")
-	oneDown.Links[0].Up = false
-	for want, st := range map[string]console.Status{
-		"healthy not_checked:info":                                               status(true),
-		"degraded node_unreachable:error not_checked:info":                       oneDown,
-		"unavailable not_ready:critical not_checked:info":                        status(true, "this node is sealed"),
-		"unavailable no_quorum:critical node_unreachable:error not_checked:info": cutOff,
-	} {
-		h := AssessStatus(st, nil)
-		if got := h.Verdict + " " + summarize(h); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-		checkConsistent(t, h)
 	}
 }
 

@@ -202,7 +202,7 @@ func checkNodes(a *assessment) outcome {
 	})
 	a.flagState(lifecycle.Joining, reasons)
 	a.flagState(lifecycle.Resuming, reasons)
-	a.flagState(lifecycle.Stopping, func(n *Node) string { return n.lifecycle().Reason })
+	a.flagState(lifecycle.Stopping, func(n *Node) string { return n.Report.Lifecycle.Reason })
 	// Gossip shows a drain also for a node that is stopping or gives no report.
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Draining }), problem{
 		id: "draining", severity: console.SeverityInfo, one: "is draining", many: "are draining",

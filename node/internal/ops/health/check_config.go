@@ -93,11 +93,6 @@ func checkVersions(a *assessment) outcome {
 			Summary: fmt.Sprintf("The nodes run %d different versions", len(groups)), Fix: upgrade,
 		})
 	}
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == console.SilentUnsupported }), problem{
-		id: "not_checked", severity: console.SeverityInfo,
-		one: "is up, but too old to report on itself", many: "are up, but too old to report on themselves",
-		fix: "Upgrade them to have their disks, clocks, settings, ports and bucket access checked.",
-	})
 	if len(groups) == 0 {
 		return noReports
 	}

@@ -14,7 +14,7 @@ type Damage struct {
 	// Partitions lists the first few.
 	Partitions []int `json:"partitions"`
 	// Failing has those in which the node's replica fails requests: all of them once it has lost records, and those for
-	// some keys while it cannot repair corrupt ones. Releases up to 0.6.0 do not report it.
+	// some keys while it cannot repair corrupt ones.
 	Failing damage.Set `json:"failing,omitempty"`
 	// Obstacle says why one of them is not being repaired, if any. NoReplica: only an operator can end that.
 	Obstacle  string `json:"obstacle,omitempty"`

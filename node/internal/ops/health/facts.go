@@ -83,7 +83,7 @@ type Report struct {
 	Erasures []event `json:"erasures,omitempty"`
 }
 
-// setLifecycle fills in the node's state and conditions. Release 0.2.0 reads Seal and Hibernating instead of the state.
+// setLifecycle fills in the node's state and conditions.
 func (r *Report) setLifecycle(s lifecycle.Status) {
 	r.Lifecycle, r.Ready, r.Reasons, r.LossAdvice = s.Lifecycle, s.Ready, s.Reasons, s.LossAdvice
 	r.Loading, r.Voting, r.Seal, r.Hibernating, r.NoQuorum = s.Loading, s.Voting, s.Seal, s.Suspended, s.NoQuorum
@@ -148,14 +148,14 @@ func (n *Node) label() string { return console.Label(n.ID, n.Name) }
 
 // is reports whether the node has reported that it is in the state.
 func (n *Node) is(state lifecycle.State) bool {
-	return n.Report != nil && n.lifecycle().State == string(state)
+	return n.Report != nil && n.Report.Lifecycle.State == string(state)
 }
 
 // serves reports whether the node's replicas count towards quorums. A node that is linked but gives no report does.
 func (n *Node) serves() (reads, writes bool) {
 	r := n.Report
 	if r == nil {
-		linked := n.Silent == console.SilentUnsupported || n.Silent == console.SilentTimeout
+		linked := n.Silent == console.SilentTimeout
 		return linked, linked
 	}
 	frozen := n.is(lifecycle.Hibernating) || n.is(lifecycle.Sealed) && r.Seal != console.SealQuiet

@@ -22,7 +22,7 @@ const (
 
 type historyQuestion struct {
 	Since int64 `json:"since"`
-	// Fine asks for sample.Fine instead of sample.Latency. Release 0.2.0 ignores it.
+	// Fine is always true. Without it, release 0.7.0 answers with a coarser histogram than sample.Fine.
 	Fine bool `json:"fine"`
 }
 
@@ -112,7 +112,6 @@ func (m *Monitor) refresh(s *series, only string, end int64) {
 			if s.steps[next.Time] == nil {
 				s.steps[next.Time] = new(mergedStep)
 			}
-			next.refine()
 			s.steps[next.Time].add(&next)
 			s.steps[next.Time].nodes++
 			s.cursors[a.Node] = next.Time

@@ -7,7 +7,6 @@ import (
 	"kai/node/internal/lifecycle"
 )
 
-// A node of release 0.2.0 reports no state. It must be shown and judged like a current node with the same facts.
 func TestStateIsJudgedWithAndWithoutItsField(t *testing.T) {
 	const open = console.SealOpen
 	for _, c := range []struct {
@@ -28,16 +27,15 @@ func TestStateIsJudgedWithAndWithoutItsField(t *testing.T) {
 		if c.facts.Stop != "" {
 			s.Reasons = []string{"this node is stopping"}
 		}
-		for _, s.Lifecycle = range []console.Lifecycle{c.facts.Describe(), {}} {
-			f := flawless(3)
-			n := &f.Nodes[1]
-			n.Report.setLifecycle(s)
-			if n.Draining = c.facts.Draining; want == lifecycle.Joining {
-				n.State = console.NodeJoining
-			}
-			if got := summarize(Assess(*f)); got != c.findings || !n.is(want) {
-				t.Errorf("%s, reported as %q: shown as %+v with %q", want, s.Lifecycle.State, n.lifecycle(), got)
-			}
+		s.Lifecycle = c.facts.Describe()
+		f := flawless(3)
+		n := &f.Nodes[1]
+		n.Report.setLifecycle(s)
+		if n.Draining = c.facts.Draining; want == lifecycle.Joining {
+			n.State = console.NodeJoining
+		}
+		if got := summarize(Assess(*f)); got != c.findings || !n.is(want) {
+			t.Errorf("%s: shown as %+v with %q", want, n.Report.Lifecycle, got)
 		}
 	}
 }

@@ -193,8 +193,6 @@ func (m *Monitor) gather(ctx context.Context, probe bool) Facts {
 			n.Skew = a.Value.Now.Sub(a.Sent.Add(n.Uncertainty))
 		case !up[row.ID] || a != nil && errors.Is(a.Err, query.ErrUnreachable):
 			n.Silent = absence(row)
-		case a != nil && errors.Is(a.Err, query.ErrUnsupported):
-			n.Silent = console.SilentUnsupported
 		}
 		f.Nodes = append(f.Nodes, n)
 	}
@@ -227,7 +225,6 @@ func (m *Monitor) Nodes() console.Nodes {
 		detail := console.NodeDetail{Node: n.Node, Silent: n.Silent}
 		if n.Report != nil {
 			detail.Report = new(n.Report.NodeReport)
-			detail.Report.Lifecycle = n.lifecycle()
 		}
 		out.Nodes = append(out.Nodes, detail)
 	}

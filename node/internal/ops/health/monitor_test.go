@@ -41,13 +41,13 @@ type member struct {
 	stop    context.CancelFunc
 	tamper  func(answer *message.Call) // set before any query
 
-	down, hung, old atomic.Bool
-	unready         atomic.Bool
-	fast, slow      atomic.Uint64 // gets of 40 µs, and failed sets of 101 ms
-	refused         atomic.Uint64
-	shedding        atomic.Uint64
-	probes          atomic.Int64
-	bucket          atomic.Pointer[func(context.Context) error]
+	down, hung atomic.Bool
+	unready    atomic.Bool
+	fast, slow atomic.Uint64 // gets of 40 µs, and failed sets of 101 ms
+	refused    atomic.Uint64
+	shedding   atomic.Uint64
+	probes     atomic.Int64
+	bucket     atomic.Pointer[func(context.Context) error]
 }
 
 func (m *member) Latencies(emit func(string, string, []uint64, float64)) {
@@ -81,10 +81,7 @@ func (m *member) Send(call *message.Call) {
 		m.fleet.answer.Add(int64(len(c.Reply.Items)))
 		done.Done(c)
 	})
-	if m.old.Load() {
-		call.Reply.Status = message.Unsupported
-		done.Done(call)
-	} else if !m.hung.Load() {
+	if !m.hung.Load() {
 		m.service.Serve(call)
 	}
 }
@@ -118,7 +115,7 @@ func newFleet(t *testing.T, size int, run bool) *fleet {
 		m := &member{fleet: f}
 		f.nodes, members[nodeID(i)] = append(f.nodes, m), m
 		f.view.Nodes = append(f.view.Nodes, ring.NodeInfo{
-			Node: ring.Node{ID: nodeID(i)}, PeerAddr: n.PeerAddr, Alive: true, Extended: true, Process: 1, Boot: 1,
+			Node: ring.Node{ID: nodeID(i)}, PeerAddr: n.PeerAddr, Alive: true, Process: 1, Boot: 1,
 		})
 	}
 	for i, m := range f.nodes {
@@ -181,14 +178,13 @@ func TestConsolesShareOneSurveyAndAHungNodeCostsOneTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 5, false)
 		f.nodes[2].hung.Store(true)
-		f.nodes[3].old.Store(true)
 		f.nodes[4].down.Store(true)
 		start := time.Now()
 		var silent []string
 		for _, n := range f.nodes[0].Nodes().Nodes {
 			silent = append(silent, n.Silent)
 		}
-		if want := []string{"", "", "timeout", "unsupported", "unreachable"}; !slices.Equal(silent, want) {
+		if want := []string{"", "", "timeout", "", "unreachable"}; !slices.Equal(silent, want) {
 			t.Errorf("got %q, want %q", silent, want)
 		}
 		for range 20 {

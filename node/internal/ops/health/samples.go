@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"kai/node/console"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/histogram"
-	"kai/node/internal/frontend/memcache"
 )
 
 const (
@@ -29,30 +27,14 @@ type Clients interface {
 	FineLatencies() histogram.Counts
 }
 
-// sample counts the client traffic of one step. It is part of the history query's answer. Latency has the buckets of
-// memcache.LatencyBounds. Release 0.2.0 sends and reads only that, and not Fine.
+// sample counts the client traffic of one step. It is part of the history query's answer.
 type sample struct {
-	Time     int64                                   `json:"t"` // the end of the step, in Unix seconds
-	Reads    uint64                                  `json:"r,omitzero"`
-	Writes   uint64                                  `json:"w,omitzero"`
-	Errors   uint64                                  `json:"e,omitzero"`
-	Refusals uint64                                  `json:"x,omitzero"`
-	Latency  [len(memcache.LatencyBounds) + 1]uint64 `json:"l,omitzero"`
-	Fine     histogram.Counts                        `json:"f,omitzero"`
-}
-
-// refine estimates Fine for a sample that lacks it.
-func (s *sample) refine() {
-	if s.Fine != (histogram.Counts{}) {
-		return
-	}
-	var from time.Duration
-	for i, seconds := range memcache.LatencyBounds {
-		to := time.Duration(math.Round(seconds * 1e9))
-		s.Fine.Spread(s.Latency[i], max(from, to/5), to)
-		from = to
-	}
-	s.Fine.Spread(s.Latency[len(memcache.LatencyBounds)], from, from+1)
+	Time     int64            `json:"t"` // the end of the step, in Unix seconds
+	Reads    uint64           `json:"r,omitzero"`
+	Writes   uint64           `json:"w,omitzero"`
+	Errors   uint64           `json:"e,omitzero"`
+	Refusals uint64           `json:"x,omitzero"`
+	Fine     histogram.Counts `json:"f,omitzero"`
 }
 
 func (s *sample) requests() uint64 { return s.Reads + s.Writes }
@@ -60,9 +42,6 @@ func (s *sample) requests() uint64 { return s.Reads + s.Writes }
 func (s *sample) add(o *sample) {
 	s.Reads, s.Writes = s.Reads+o.Reads, s.Writes+o.Writes
 	s.Errors, s.Refusals = s.Errors+o.Errors, s.Refusals+o.Refusals
-	for i, n := range o.Latency {
-		s.Latency[i] += n
-	}
 	for i, n := range o.Fine {
 		s.Fine[i] += n
 	}
@@ -71,9 +50,6 @@ func (s *sample) add(o *sample) {
 func (s *sample) subtract(o *sample) {
 	s.Reads, s.Writes = s.Reads-o.Reads, s.Writes-o.Writes
 	s.Errors, s.Refusals = s.Errors-o.Errors, s.Refusals-o.Refusals
-	for i, n := range o.Latency {
-		s.Latency[i] -= n
-	}
 	for i, n := range o.Fine {
 		s.Fine[i] -= n
 	}
@@ -108,8 +84,7 @@ func (s *sampler) read() (t totals) {
 	t.Fine = s.clients.FineLatencies()
 	s.clients.Latencies(func(command, outcome string, buckets []uint64, _ float64) {
 		var n uint64
-		for i, inBucket := range buckets {
-			t.Latency[i] += inBucket
+		for _, inBucket := range buckets {
 			n += inBucket
 		}
 		if command == "get" {
@@ -163,7 +138,7 @@ func (s *sampler) take(end int64) {
 	s.totals = append(slices.Delete(s.totals, 0, max(0, len(s.totals)-recentSteps+1)), now)
 }
 
-// after returns the samples that end after a Unix time, each with the one histogram that was asked for.
+// after returns the samples that end after a Unix time.
 func (s *sampler) after(q historyQuestion) []sample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,11 +148,7 @@ func (s *sampler) after(q historyQuestion) []sample {
 	}
 	answer := make([]sample, len(s.samples)-first)
 	for i := range answer {
-		if answer[i] = *s.samples[first+i]; q.Fine {
-			clear(answer[i].Latency[:])
-		} else {
-			clear(answer[i].Fine[:])
-		}
+		answer[i] = *s.samples[first+i]
 	}
 	return answer
 }

@@ -165,14 +165,13 @@ func nodeEvent(n ring.NodeInfo, kind, severity, aspect, state, what string) even
 	}
 }
 
-// observers returns the first reachable nodes that can answer queries, and prefers those that have joined the cluster.
+// observers returns the first reachable nodes, and prefers those that have joined the cluster.
 // Nodes that reach each other agree on them.
 func (m *Monitor) observers() (nodes []ring.NodeID) {
 	up, view := m.linked(), m.o.View()
 	for _, joined := range []bool{true, false} {
 		for _, info := range view.Nodes {
-			able := up[string(info.ID)] && (info.Extended || info.ID == m.o.Self)
-			if able && info.Slot >= 0 == joined && len(nodes) < numObservers {
+			if up[string(info.ID)] && info.Slot >= 0 == joined && len(nodes) < numObservers {
 				nodes = append(nodes, info.ID)
 			}
 		}

@@ -12,7 +12,6 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/cluster"
 	"kai/node/internal/cluster/query"
 	"kai/node/internal/frontend/hotkeys"
 	"kai/node/record"
@@ -41,7 +40,6 @@ type Options struct {
 	Self    ring.NodeID
 	View    func() *ring.View
 	Queries *query.Service
-	Peers   cluster.Peers
 	Sampler *hotkeys.Sampler
 	// Cluster returns nil until the data path is open.
 	Cluster func() *Cluster
@@ -68,7 +66,6 @@ func (in *Inspector) InspectKey(ctx context.Context, key []byte) (console.KeyIns
 		return console.KeyInspection{}, errNoDataPath
 	}
 	l := in.locate(ctx, c, [][]byte{key}, nil)[0]
-	in.readOldReplicas(ctx, &l)
 	result := console.KeyInspection{
 		KeyName: console.NameKey(key), NodeID: string(in.o.Self), Partition: int(l.partition), Epoch: l.conf.Epoch,
 		Moving: len(l.conf.Next) > 0, Coordinator: string(l.conf.Members[0]),

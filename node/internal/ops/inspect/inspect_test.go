@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,12 +23,11 @@ import (
 // fakeNode is a replica and the link to it. It panics at any message that could change a record.
 type fakeNode struct {
 	*Inspector
-	records   map[string]record.Record
-	damaged   string
-	era       uint32
-	old, down bool
-	hung      bool
-	fullReads atomic.Int32
+	records map[string]record.Record
+	damaged string
+	era     uint32
+	down    bool
+	hung    bool
 }
 
 func (n *fakeNode) Era() uint32   { return n.era }
@@ -59,17 +57,9 @@ func (n *fakeNode) Send(call *message.Call) {
 		return
 	case n.down:
 		call.Reply.Status = message.Unreachable
-	case call.Kind == message.Query && n.old:
-		call.Reply.Status = message.Unsupported
 	case call.Kind == message.Query:
 		n.o.Queries.Serve(call)
 		return
-	case call.Kind == message.Read && call.Since() == message.Oldest:
-		r, found := n.records[string(call.Key)]
-		if call.Reply = (message.Reply{Status: message.OK, Ballot: r.Ballot}); found && !call.Digest {
-			n.fullReads.Add(1)
-			call.Reply.Record = record.Append(nil, call.Key, &r)
-		}
 	default:
 		panic("unexpected " + call.Kind.String())
 	}
@@ -92,7 +82,7 @@ func newFakeCluster() *fakeCluster {
 		c := &Cluster{Partitions: 1, Replica: n}
 		c.Configuration = func(ring.Partition) ring.Configuration { return f.conf }
 		n.Inspector = New(Options{
-			Self: id, View: func() *ring.View { return view }, Peers: peers, Sampler: hotkeys.New(),
+			Self: id, View: func() *ring.View { return view }, Sampler: hotkeys.New(),
 			Queries: query.New(query.Options{Self: id, View: func() *ring.View { return view }, Peers: peers}),
 			Cluster: func() *Cluster { return c },
 		})
@@ -127,42 +117,37 @@ func TestInspectKey(t *testing.T) {
 	}
 	// A replica is shown as its state and size, with * if it is newest and ! if it is behind.
 	for _, tc := range []struct {
-		name      string
-		prepare   func(*fakeCluster)
-		want      string
-		fullReads int32
+		name    string
+		prepare func(*fakeCluster)
+		want    string
 	}{
-		{"agreed", func(*fakeCluster) {}, "agreed present50* present50* present50*", 0},
+		{"agreed", func(*fakeCluster) {}, "agreed present50* present50* present50*"},
 		{"missed write", func(f *fakeCluster) { f.a.records["k"] = value(4, 40) },
-			"diverged present40! present50* present50*", 0},
+			"diverged present40! present50* present50*"},
 		{"missed first write", func(f *fakeCluster) { delete(f.b.records, "k") },
-			"diverged present50* absent! present50*", 0},
+			"diverged present50* absent! present50*"},
 		{"missed deletion", func(f *fakeCluster) { f.a.records["k"], f.b.records["k"] = tombstone(6), tombstone(6) },
-			"diverged deleted0* deleted0* present50!", 0},
+			"diverged deleted0* deleted0* present50!"},
 		{"half purged", func(f *fakeCluster) { f.put("k", tombstone(6)); delete(f.a.records, "k") },
-			"agreed absent deleted0* deleted0*", 0},
+			"agreed absent deleted0* deleted0*"},
 		{"never written", func(f *fakeCluster) { clear(f.a.records); clear(f.b.records); clear(f.c.records) },
-			"agreed absent* absent* absent*", 0},
+			"agreed absent* absent* absent*"},
 		{"written back",
 			func(f *fakeCluster) { f.a.records["k"] = changed(func(r *record.Record) { r.Ballot.Stamp++ }) },
-			"agreed present50* present50* present50*", 0},
+			"agreed present50* present50* present50*"},
 		{"expired", func(f *fakeCluster) { f.put("k", changed(func(r *record.Record) { r.Expiry = 1 })) },
-			"agreed expired50* expired50* expired50*", 0},
+			"agreed expired50* expired50* expired50*"},
 		{"stale", func(f *fakeCluster) { f.put("k", changed(func(r *record.Record) { r.Marks = record.Stale })) },
-			"agreed stale50* stale50* stale50*", 0},
-		{"flushed", func(f *fakeCluster) { f.b.era = 1 }, "agreed flushed50* flushed50* flushed50*", 0},
-		{"corrupt", func(f *fakeCluster) { f.a.damaged = "k" }, "diverged corrupt present50* present50*", 0},
+			"agreed stale50* stale50* stale50*"},
+		{"flushed", func(f *fakeCluster) { f.b.era = 1 }, "agreed flushed50* flushed50* flushed50*"},
+		{"corrupt", func(f *fakeCluster) { f.a.damaged = "k" }, "diverged corrupt present50* present50*"},
 		{"corrupt neighbour", func(f *fakeCluster) { delete(f.a.records, "k"); f.a.damaged = "k\x00" },
-			"diverged absent! present50* present50*", 0},
-		{"down", func(f *fakeCluster) { f.c.down = true }, "incomplete present50* present50* unreachable", 0},
+			"diverged absent! present50* present50*"},
+		{"down", func(f *fakeCluster) { f.c.down = true }, "incomplete present50* present50* unreachable"},
 		{"all down", func(f *fakeCluster) { f.a.down, f.b.down, f.c.down = true, true, true },
-			"incomplete unreachable unreachable unreachable", 0},
+			"incomplete unreachable unreachable unreachable"},
 		{"moving", func(f *fakeCluster) { f.conf.Next = []ring.NodeID{"b", "d", "c"} },
-			"diverged leaving:present50* present50* present50* joining:absent!", 0},
-		{"one old build", func(f *fakeCluster) { f.a.old = true }, "agreed present50* present50* present50*", 0},
-		{"old builds",
-			func(f *fakeCluster) { f.a.old, f.b.old, f.c.old, f.c.records["k"] = true, true, true, value(4, 40) },
-			"diverged present50* present50* present40!", 2},
+			"diverged leaving:present50* present50* present50* joining:absent!"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			f := newFakeCluster()
@@ -182,9 +167,6 @@ func TestInspectKey(t *testing.T) {
 			}
 			if err != nil || got != tc.want || result.Coordinator != "a" || result.Replicas[1].Zone != "zone-b" {
 				t.Errorf("got %q, want %q: %+v, %v", got, tc.want, result, err)
-			}
-			if reads := f.a.fullReads.Load() + f.b.fullReads.Load() + f.c.fullReads.Load(); reads != tc.fullReads {
-				t.Errorf("%d values were transferred, want %d", reads, tc.fullReads)
 			}
 		})
 	}

@@ -31,16 +31,6 @@ func Epoch(key []byte) (uint32, bool) {
 	return uint32(epoch), err == nil
 }
 
-// Deleted reports whether a record is the tombstone of a decision.
-func Deleted(key, enc []byte) bool {
-	if _, ok := Epoch(key); !ok {
-		return false
-	}
-	var r record.Record
-	record.View(enc, &r)
-	return r.Kind == record.Tombstone // any release may seal a register that is still undecided
-}
-
 // Untimely reports whether a proposal makes a decision too late or deletes it too early. A replica must refuse it.
 func Untimely(key, enc []byte) bool {
 	epoch, ok := Epoch(key)

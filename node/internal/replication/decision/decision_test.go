@@ -48,13 +48,3 @@ func TestUntimely(t *testing.T) {
 		}
 	}
 }
-
-// A cluster that is held at an earlier version seals registers too, and must still admit the earlier release.
-func TestOnlyATombstoneIsADeletion(t *testing.T) {
-	key := placement.DecisionKey(0, 5, 1)
-	for kind, want := range map[record.Kind]bool{record.Absent: false, record.Value: false, record.Tombstone: true} {
-		if got := decision.Deleted(key, record.Append(nil, key, &record.Record{Kind: kind})); got != want {
-			t.Errorf("kind %d: got %t", kind, got)
-		}
-	}
-}

@@ -14,6 +14,7 @@ func steady(t testing.TB) *rig {
 	r := newRig(t, 3, majority)
 	for _, nd := range r.nodes {
 		nd.opts.Hinter = repair.NewHints(repair.MaxHints, repair.MaxHintBytes)
+		nd.sticky.init(1 << 12) // no key of a batch evicts another
 		for _, w := range nd.wires {
 			w.quiet = true
 		}

@@ -34,7 +34,7 @@ func (c *Coordinator) KeepInTouch(ctx context.Context, wanted func() bool, view 
 	var keys [][]byte
 	for ctx.Err() == nil {
 		next := time.Now().Add(probeEvery)
-		if routes := c.routes.Load(); wanted() && c.opts.Upgraded() {
+		if routes := c.routes.Load(); wanted() {
 			if keys == nil {
 				keys = probeKeys(routes.len)
 			}

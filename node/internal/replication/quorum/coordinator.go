@@ -66,17 +66,10 @@ type Options struct {
 	Pace *pace.Table
 	// Confirmed is shared with the local replica.
 	Confirmed *confirmed.Table
-	// Upgraded reports whether every node knows takeovers and ordered batches.
-	Upgraded func() bool
-	// Touches reports whether every node takes proposals that leave out an unchanged value.
-	Touches func() bool
-	// TouchBytes is the size from which such a value is left out; 0 for 64 bytes.
+	// TouchBytes is the size from which a proposal leaves out an unchanged value; 0 for 64 bytes.
 	TouchBytes int
-	// Votes reports whether every node sends and counts votes.
-	Votes func() bool
-	// Yields reports whether every node knows the rule for late writes. Clocks and Arrivals hold the rule's evidence,
-	// and are shared with the links and the local replica.
-	Yields   func() bool
+	// Clocks and Arrivals hold the evidence for the rule for late writes, and are shared with the links and the local
+	// replica.
 	Clocks   *arrival.Clocks
 	Arrivals *arrival.Table
 	// Peer returns the way to the node with that ID, for votes. It must not keep id.

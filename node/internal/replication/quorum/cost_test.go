@@ -69,7 +69,13 @@ func TestHintsAndFlightsAllocateNothing(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, w := range workloads {
 		bubble(t, func(t *testing.T) {
-			if n := testing.AllocsPerRun(200, w.warm(t, slowFlights)); n != 0 {
+			execute := w.warm(t, slowFlights)
+			// While the clock stands still, a ticket reaches back beyond the key's lineage, and notes are fetched.
+			paced := func() { time.Sleep(time.Millisecond); execute() }
+			for range 200 { // the replicas' logs of notes grow to their size
+				paced()
+			}
+			if n := testing.AllocsPerRun(200, paced); n != 0 {
 				t.Errorf("%s: %v allocations", w.name, n)
 			}
 		})

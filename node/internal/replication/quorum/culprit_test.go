@@ -56,7 +56,7 @@ func TestARequestThatFailsAtOnceNamesTheMembersThatAreDown(t *testing.T) {
 	for _, origin := range []int{0, 3} {
 		for _, op := range []record.Op{get(), incr()} {
 			bubble(t, func(t *testing.T) {
-				r := newUpgradedRig(t)
+				r := newRig(t, 4, majority)
 				for _, from := range []int{0, 3} {
 					r.each(from, []int{1, 2}, func(w *wire) { w.answer(keep); w.sick.Store(true) })
 					r.nodes[from].Beat()
@@ -74,7 +74,7 @@ func TestARequestThatFailsAtOnceNamesTheMembersThatAreDown(t *testing.T) {
 
 func TestACoordinatorThatAnswersAfterATakeoverHasItsAnswer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.each(3, []int{0, 1, 2}, func(w *wire) { w.answer(keep) })
 		time.AfterFunc(timeout/2, r.nodes[3].wires[0].release)
 		r.want("set", r.do(3, set("1")), record.Stored, "")

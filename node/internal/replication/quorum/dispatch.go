@@ -197,7 +197,7 @@ func (f *forward) follow() {
 func (f *forward) addLeg(i int, now time.Duration) *leg {
 	c := f.s.c
 	switch {
-	case f.untouched() && i != f.g.self && !f.plain && isClientWrite(&f.m.op) && c.opts.Upgraded():
+	case f.untouched() && i != f.g.self && !f.plain && isClientWrite(&f.m.op):
 		f.ticket = c.newTicket()
 	case f.untouched():
 		f.ticket = receipt.Ticket{}
@@ -246,7 +246,7 @@ func (f *forward) send(l *leg, origins receipt.Origins, flush bool) {
 	call.Request = message.Request{
 		Kind: message.Mutate, Partition: f.p, Epoch: f.g.conf.Epoch, Hash: f.m.hash, Key: f.m.op.Key, Op: f.m.op,
 		Items: f.ticket.Append(f.items[:0]), Timeout: max(left, time.Millisecond),
-		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch, Origins: origins, Arrival: c.sendable(f.m.arrival),
+		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch, Origins: origins, Arrival: f.m.arrival,
 	}
 	field.SetSizeLimit(&call.Request, f.m.limit)
 	call.Trace = l.traceSend()
@@ -292,7 +292,7 @@ func (l *leg) Done(call *message.Call) {
 		res = record.Result{Detail: res.Detail}
 		newer = rep.Configuration.Epoch > g.conf.Epoch
 		f.moved = f.moved || newer
-		f.refusedTicket(l, rep.Status == message.ClockReject || rep.Status == message.Unsupported)
+		f.refusedTicket(l, rep.Status == message.ClockReject)
 	}
 	f.end(l, res, rep.Recorded)
 	if newer {

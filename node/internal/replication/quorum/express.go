@@ -84,7 +84,7 @@ func (r *round) proposeAll(note, origins []byte, timeout time.Duration, s *Sessi
 	call := r.c.call()
 	call.Request = message.Request{Kind: message.Accept, Partition: r.p, Epoch: g.conf.Epoch, Hash: x.l.hash,
 		Era: r.era, Key: x.l.key, Record: x.l.enc, Items: note, Origins: origins, Timeout: timeout,
-		Came: r.began, Arrival: r.c.sendable(x.l.nextReplaced)}
+		Came: r.began, Arrival: x.l.nextReplaced}
 	field.SetNextPromise(&call.Request, x.next)
 	r.c.describeBefore(x.l, g, &call.Request)
 	r.c.markTouch(x.l, &call.Request)

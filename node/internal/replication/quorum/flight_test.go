@@ -94,6 +94,7 @@ func TestFlightOfAForwardedSet(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, 4, majority)
 		r.do(0, set("v"))
+		r.withoutTakeovers(3)
 		for _, slow := range r.nodes[0].wires[1:3] {
 			slow.answer(keep, message.Accept, message.Prepare)
 			go func() { time.Sleep(timeout / 10); slow.heal(); slow.release() }()
@@ -104,7 +105,7 @@ func TestFlightOfAForwardedSet(t *testing.T) {
 			t.Errorf("asked %+v, ran %+v", asked, ran)
 		}
 		to := step(asked, "a", message.Mutate)
-		if len(asked.Steps) != 1 || to.Status != message.OK || to.At < timeout/10 {
+		if len(asked.Steps) != 3 || to.Status != message.OK || to.At < timeout/10 {
 			t.Errorf("%+v", asked.Steps)
 		}
 		own, slow := step(ran, "a", message.Accept), step(ran, "b", message.Accept)
@@ -118,6 +119,7 @@ func TestFlightOfAForwardedSet(t *testing.T) {
 func TestFlightOfAForwardedSetThatFails(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, 4, majority)
+		r.withoutTakeovers(3)
 		for _, w := range r.nodes[0].wires {
 			w.answer(message.Busy, message.Accept)
 		}
@@ -222,7 +224,7 @@ func (h hinter) Missed(_ ring.Partition, _ ring.NodeID, _ []byte, by flight.Cont
 // A coordinator names its step as the parent of its own span, so that step is needed even if its answer comes too late.
 func TestAFlightHasAStepForEachCoordinator(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		wires := r.nodes[3].wires[:3]
 		for _, w := range wires {
 			w.answer(keep)

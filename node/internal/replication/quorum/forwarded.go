@@ -66,7 +66,7 @@ func (f *forwarded) mutated(m *mutation) {
 	f.traceEnd()
 	call := f.c.call()
 	call.Index, call.Reply = f.index, message.Reply{Status: message.OK, Result: m.res}
-	if m.ticket.ID != 0 { // an older node would not understand these
+	if m.ticket.ID != 0 {
 		call.Recorded = m.recorded
 		field.SetResultVersion(&call.Reply, m.version)
 	}

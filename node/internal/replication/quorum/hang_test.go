@@ -126,7 +126,7 @@ func TestRefusedGoesOnWhileOthersWait(t *testing.T) {
 		s := r.nodes[2].Session()
 		defer s.Close()
 		s.Execute(ops, res)
-		r.want("kept", res[0], record.Unknown, "")
+		r.want("kept", res[0], record.Stored, "") // by a takeover
 		r.want("refused", res[1], record.Stored, "")
 	})
 }

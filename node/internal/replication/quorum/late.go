@@ -60,7 +60,7 @@ func (l *lateness) begin(ended, now time.Duration) {
 }
 
 // timesArrivals reports whether the rule for late writes covers this session.
-func (s *Session) timesArrivals() bool { return s.late.arrival != nil && s.c.opts.Yields() }
+func (s *Session) timesArrivals() bool { return s.late.arrival != nil }
 
 // markFor returns the mark of one of the current group's operations.
 func (s *Session) markFor(op *record.Op, hash uint64) arrival.Mark {

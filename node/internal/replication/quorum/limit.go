@@ -42,7 +42,7 @@ func (s *Session) beginLimits(n int) {
 // limitFor returns the most that the key of a mutation may hold, or 0 for no limit. A value may replace one of twice
 // its size, because admission control has counted what the mutation brings.
 func (s *Session) limitFor(op *record.Op) uint32 {
-	if s.granted == nil || !s.c.opts.Upgraded() {
+	if s.granted == nil {
 		return 0
 	}
 	return uint32(max(s.share, 2*len(op.Value), withGrowth(s.grant)))

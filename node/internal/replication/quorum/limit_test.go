@@ -36,7 +36,7 @@ func TestAMutationOfALargeValueNeedsAGrant(t *testing.T) {
 		for _, origin := range []int{0, 3} { // the coordinator, and a node that forwards
 			for _, sticky := range []bool{true, false} {
 				bubble(t, func(t *testing.T) {
-					r, name := newUpgradedRig(t), fmt.Sprint(kind, " at node ", origin, ", sticky ", sticky)
+					r, name := newRig(t, 4, majority), fmt.Sprint(kind, " at node ", origin, ", sticky ", sticky)
 					r.do(0, set(largeValue))
 					if !sticky {
 						r.nodes[0].sticky.init(64)
@@ -66,21 +66,17 @@ func TestAMutationOfALargeValueNeedsAGrant(t *testing.T) {
 
 func TestWhatNeedsNoGrant(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.do(0, set(largeValue))
 		r.want("a value of similar size", r.granted(3, 0, set(largeValue[:60<<10]))[0], record.Stored, "")
 		r.want("Kai's own work", r.do(3, set(largeValue[:20<<10])), record.Stored, "")
 		r.want("a single mutation of a modest value", r.granted(3, 0, set("v"))[0], record.Stored, "")
-
-		r = newRig(t, 4, majority)
-		r.do(0, set(largeValue))
-		r.want("before the upgrade", r.granted(3, 0, set("v"))[0], record.Stored, "")
 	})
 }
 
 func TestASilentCoordinatorOfALargeValueIsTakenOver(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r, value := newUpgradedRig(t), strings.Repeat("x", 1_000_000)
+		r, value := newRig(t, 4, majority), strings.Repeat("x", 1_000_000)
 		appends := sets(12)
 		for i := range appends {
 			r.do(0, record.Op{Kind: record.Set, Key: appends[i].Key, Value: []byte(value)})
@@ -160,7 +156,7 @@ var limitStories = map[string]func(*rig) error{
 }
 
 func playLimit(t *testing.T, story string) (err error) {
-	bubble(t, func(t *testing.T) { err = limitStories[story](newUpgradedRig(t)) })
+	bubble(t, func(t *testing.T) { err = limitStories[story](newRig(t, 4, majority)) })
 	return err
 }
 
@@ -183,7 +179,7 @@ func TestLimitMutants(t *testing.T) {
 func TestAGetIsChargedBeforeItReadsALargeValueFromTheLocalDisk(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const affordable = 3
-		r, gets := newUpgradedRig(t), sets(10)
+		r, gets := newRig(t, 4, majority), sets(10)
 		for i := range gets {
 			r.do(0, record.Op{Kind: record.Set, Key: gets[i].Key, Value: []byte(largeValue)})
 			gets[i] = record.Op{Kind: record.Get, Key: gets[i].Key}

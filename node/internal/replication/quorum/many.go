@@ -79,7 +79,7 @@ func (m *manyRead) send() {
 	call.Request = message.Request{Kind: message.ReadMany, Era: m.asks[0].o.era, Items: m.items, Timeout: m.asks[0].o.timeout}
 	call.Trace = m.trace.context
 	call.Bulk = m.large
-	field.LeafSums.Set(&call.Request, c.opts.Upgraded())
+	field.LeafSums.Set(&call.Request, true)
 	if m.nearest {
 		field.SetNearest(&call.Request)
 	}
@@ -90,14 +90,6 @@ func (m *manyRead) send() {
 
 // Done hands out the answers.
 func (m *manyRead) Done(call *message.Call) {
-	if call.Reply.Status == message.Unsupported { // an older build is asked key by key
-		for _, x := range m.asks {
-			x.o.send(x.member, x.digest)
-		}
-		m.replica.Flush()
-		m.release()
-		return
-	}
 	rest, s, now := call.Reply.Items, call.Reply.Status, m.c.traceTime(&call.Reply)
 	alone, values, valueBytes := false, 0, 0
 	for i := range m.asks {

@@ -372,7 +372,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
 	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc}
 	field.SetNextPromise(&req, next)
-	req.Arrival = c.sendable(l.nextReplaced)
+	req.Arrival = l.nextReplaced
 	req.Items = c.writeNote(l, g, batch, f, id)
 	req.Origins = c.askForVotes(l, batch, f, req.Items)
 	if !l.prepared {

@@ -151,8 +151,8 @@ func TestDedupe(t *testing.T) {
 	})
 }
 
-// As before, but so many others wrote meanwhile that the lineage does not reach back: the outcome
-// must not be guessed.
+// As before, but so many others wrote meanwhile that the lineage does not reach back, and the replicas have
+// lost their notes: the outcome must not be guessed.
 func TestLineageTooShort(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, 3, majority)
@@ -163,6 +163,8 @@ func TestLineageTooShort(t *testing.T) {
 		for _, w := range r.nodes[0].wires {
 			w.setHook(func(c *message.Call) message.Status {
 				switch {
+				case c.Kind == message.Receipts:
+					return message.OK
 				case c.Kind == message.Accept && !lost:
 					lost = c.Index == 0
 					return mute

@@ -70,7 +70,7 @@ func (s *Session) executeInOrder(ops []record.Op, results []record.Result) {
 // mayHold reports whether this node may hold keys. A node that is known to be slow does not make others wait for it.
 func (c *Coordinator) mayHold() bool {
 	self := c.self.Load()
-	return c.ownSlot() != noSlot && c.opts.Upgraded() && !c.pulse.stale(clock.Now()) &&
+	return c.ownSlot() != noSlot && !c.pulse.stale(clock.Now()) &&
 		(self == nil || !self.HandedOver.Load())
 }
 
@@ -236,7 +236,7 @@ func (b *batch) hold(life time.Duration) int {
 		k.holders = k.round.ok
 		contested := (k.round.nacked&^k.round.beyond | k.round.busy | k.round.otherEpoch) & k.round.wanted
 		size := uint32(k.round.size)
-		if len(k.round.state) > 0 { // a replica of release 0.3.0 returns a value of any size
+		if len(k.round.state) > 0 {
 			size = max(size, record.Holds(k.key, k.round.state))
 		}
 		largest = max(largest, size)
@@ -314,7 +314,7 @@ func (b *batch) write(n int) {
 			k.enc = record.Append(k.enc[:0], k.key, &k.next)
 			note := c.writeNote(k.lane, k.g, k.batch, k.fold, k.version)
 			accept := message.Request{Kind: message.Accept, Hold: true, Record: k.enc, Items: note}
-			accept.Arrival = c.sendable(k.nextReplaced)
+			accept.Arrival = k.nextReplaced
 			c.markTouch(k.lane, &accept)
 			b.ask(k, &accept, writeQuorum, timeout)
 		}

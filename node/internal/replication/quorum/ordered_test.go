@@ -41,7 +41,7 @@ func (r *rig) wantAll(results []record.Result, status record.Status) {
 
 func TestAnOrderedBatchTakesTwoRoundTrips(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.each(3, []int{0, 1, 2}, func(w *wire) { w.answer(near) })
 		ops := append(sets(100), op(record.Add, "1"), incr(), op(record.Add, "no"), incr(),
 			record.Op{Kind: record.Delete, Key: []byte("missing")})
@@ -65,7 +65,7 @@ func TestAnOrderedBatchTakesTwoRoundTrips(t *testing.T) {
 
 func TestBatchesAdaptToSlowLinks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		roundTrip := r.nodes[3].opts.Timeout / 10
 		r.each(3, []int{0, 1, 2}, func(w *wire) {
 			w.setHook(func(call *message.Call) message.Status {
@@ -84,7 +84,7 @@ func TestBatchesAdaptToSlowLinks(t *testing.T) {
 
 func TestABatchSurvivesTheLossOfAReplicaBetweenItsRounds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].wires[0].answer(keep, message.Accept)
 		r.nodes[3].wires[2].answer(near) // it confirms the holds last
 		r.wantAll(r.inOrder(3, sets(20)), record.Stored)
@@ -94,7 +94,7 @@ func TestABatchSurvivesTheLossOfAReplicaBetweenItsRounds(t *testing.T) {
 // A stalled origin delays the readers of its keys for a bounded time. Its writes are not dropped.
 func TestHoldsOfAStalledOriginEnd(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.each(3, []int{0, 1, 2}, func(w *wire) { w.answer(keep, message.Accept) })
 		ops, read := sets(4), record.Op{Kind: record.Get, Key: []byte("key1")}
 		var results []record.Result
@@ -117,7 +117,7 @@ func TestHoldsOfAStalledOriginEnd(t *testing.T) {
 
 func TestRivalBatchesAndSingleWritesAllSucceed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.do(0, set("0"))
 		var clients sync.WaitGroup
 		for i := range r.nodes {
@@ -135,7 +135,7 @@ func TestRivalBatchesAndSingleWritesAllSucceed(t *testing.T) {
 
 func TestABatchThatAllReplicasRefuseIsNotApplied(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		for i := range r.nodes {
 			r.each(i, []int{0, 1, 2}, func(w *wire) { w.answer(noRoom, message.Accept) })
 		}
@@ -145,7 +145,7 @@ func TestABatchThatAllReplicasRefuseIsNotApplied(t *testing.T) {
 
 func TestANodeWithoutASlotProposesNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].SetSlot(noSlot)
 		r.wantAll(r.inOrder(3, sets(10)), record.Stored)
 		if n := r.heard(3, message.Prepare) + r.heard(3, message.Accept); n != 0 {
@@ -156,7 +156,7 @@ func TestANodeWithoutASlotProposesNothing(t *testing.T) {
 
 func TestAKeyThatOnlyAQuorumCouldHoldEndsTheBatch(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].wires[1].setHook(func(call *message.Call) message.Status {
 			if call.Hold && string(call.Key) == "key5" {
 				return message.Busy
@@ -175,7 +175,7 @@ func TestAKeyThatOnlyAQuorumCouldHoldEndsTheBatch(t *testing.T) {
 
 func TestAWriteThatLostItsPlaceIsNotDropped(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		full := time.Now().Add(timeout / 4)
 		r.each(3, []int{0, 1, 2}, func(w *wire) {
 			w.setHook(func(call *message.Call) message.Status {
@@ -193,7 +193,7 @@ func TestAWriteThatLostItsPlaceIsNotDropped(t *testing.T) {
 // With only a quorum of holders, the loss of one would leave the order in doubt.
 func TestABatchWaitsForAMemberThatIsBrieflyLate(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].wires[2].answer(far, message.Prepare)
 		r.nodes[3].wires[0].answer(message.TimedOut, message.Accept)
 		r.wantAll(r.inOrder(3, sets(20)), record.Stored)
@@ -202,7 +202,7 @@ func TestABatchWaitsForAMemberThatIsBrieflyLate(t *testing.T) {
 
 func TestBatchesWaitForAPausedMemberOnlyOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].wires[2].answer(keep)
 		for _, want := range []time.Duration{timeout / holdShare / 4, 0} {
 			began := time.Now()

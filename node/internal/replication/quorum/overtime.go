@@ -23,10 +23,9 @@ func (c *Coordinator) overtime() time.Duration {
 }
 
 // getsOvertime reports whether op has a cutoff. Kai's own operations have retries instead. Without Beat no operation
-// has one, because no replica would ever count as down. Writes have none until the rule for late writes applies,
-// because their clients may give up and write newer values meanwhile.
+// has one, because no replica would ever count as down.
 func (c *Coordinator) getsOvertime(op *record.Op) bool {
-	return isClients(op) && c.pulse.beat.Load() != 0 && (!op.Mutates() || c.opts.Yields())
+	return isClients(op) && c.pulse.beat.Load() != 0
 }
 
 // cutoff returns the cutoff of an operation with the given first deadline, or the zero time.

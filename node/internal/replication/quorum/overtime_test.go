@@ -25,8 +25,6 @@ func watchedRigs(t *testing.T, story func(t *testing.T, r *rig, origin int)) {
 				}
 				r := newRig(t, c.nodes, q)
 				for _, nd := range r.nodes {
-					nd.opts.Upgraded = func() bool { return true }
-					nd.opts.Yields = nd.opts.Upgraded
 					nd.Beat()
 					go func() {
 						for sleep(t.Context(), timeout/8) {
@@ -165,16 +163,6 @@ func TestOvertimeIsBounded(t *testing.T) {
 	watchedRigs(t, func(_ *testing.T, r *rig, origin int) {
 		r.stall(12*timeout, diskKinds...)
 		r.failsWithin(origin, 5*timeout+timeout/4)
-	})
-}
-
-func TestWritesGetNoOvertimeBeforeTheyCanYield(t *testing.T) {
-	watchedRigs(t, func(t *testing.T, r *rig, origin int) {
-		r.nodes[origin].opts.Yields = func() bool { return false }
-		r.stall(3*timeout, diskKinds...)
-		if res := r.do(origin, set("v")); !undecided(res) {
-			t.Errorf("the set returns %v", res.Status)
-		}
 	})
 }
 

@@ -161,12 +161,11 @@ func (nd *node) era() uint32 { return nd.replica.Era() }
 
 func no() bool { return false }
 
-// options returns those of a coordinator at cluster version 1, without what ties it to a node.
+// options returns those of a coordinator, without what ties it to a node.
 func options() Options {
 	return Options{
 		Wall: wall, Clock: wall, Timeout: timeout, MaxValue: 1 << 20, StickyKeys: 64, Pace: new(pace.Table),
 		Clocks: arrival.NewClocks(1), LocalEra: func() uint32 { return 0 }, Backlogged: no,
-		Upgraded: no, Touches: no, Votes: no, Yields: no,
 	}
 }
 
@@ -183,16 +182,17 @@ func newRig(t testing.TB, n int, q ring.Quorum) *rig {
 			t.Fatal(err)
 		}
 		nd.stamps.Fence = fence
-		contacts := confirmed.New(partitions)
+		contacts, o := confirmed.New(partitions), options()
+		o.Clocks = arrival.NewClocks(uint64(i + 1))
+		o.Arrivals = arrival.NewTable(arrival.TableOptions{Bytes: 1 << 16, Clocks: o.Clocks})
 		nd.replica = replica.New(replica.Options{
 			Self: nd.id, Storage: storagetest.On(nd.disk), Journal: nd.disk,
 			Fence: fence, Configurations: &nd.table,
 			EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 			Partitions:          partitions, PromiseSlots: 1024, Refused: func(error) bool { return false },
 			Wall: wall, Logger: slog.New(slog.DiscardHandler), Confirmed: contacts,
-			Clock: wall, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches,
+			Clock: wall, NoRoom: storagetest.NoRoom, Reaches: storagetest.Reaches, Arrivals: o.Arrivals,
 		})
-		o := options()
 		o.Slot, o.Stamps, o.Seed, o.Confirmed, o.LocalEra = uint16(i), &nd.stamps, uint64(i), contacts, nd.era
 		o.Adopt = func(_ ring.Partition, c ring.Configuration) { nd.adopted = append(nd.adopted, c) }
 		o.Peer = func(id []byte) Replica { return nd.wires[slices.Index(ids, ring.NodeID(id))] }
@@ -281,6 +281,11 @@ func (r *rig) state(i int) (rec record.Record) {
 		}
 	}
 	return rec
+}
+
+// withoutTakeovers makes the other members refuse what node i forwards, so that only node 0 coordinates it.
+func (r *rig) withoutTakeovers(i int) {
+	r.each(i, []int{1, 2}, func(w *wire) { w.answer(message.Busy, message.Mutate) })
 }
 
 // each applies f to node i's wires to the given nodes.

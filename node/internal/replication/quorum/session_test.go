@@ -211,6 +211,9 @@ func TestForwardRefused(t *testing.T) {
 				w.answer(status, message.Mutate)
 				r.want(status.String(), r.do(at, set("v")), record.Stored, "")
 				want := map[int][4]int{0: {}, 1: {1, 0, 0, 0}, 2: {1, 1, 0, 0}, 3: {1, 1, 0, 0}}[at]
+				if status == message.ClockReject {
+					want[0] *= 2 // it is asked again, without the ticket
+				}
 				for k, w := range r.nodes[at].wires {
 					if n := w.count(message.Mutate); n != want[k] {
 						t.Errorf("%v at node %d: %d forwards to node %d, want %d", status, at, n, k, want[k])
@@ -235,14 +238,16 @@ func TestForwardRefusedByAll(t *testing.T) {
 	})
 }
 
-// No answer from the coordinator: it may have done it, so nobody else is asked.
+// No answer from the coordinator: it may have done it, so another one may only take it over. If none can, the
+// outcome is unknown.
 func TestForwardTimedOutIsUnknown(t *testing.T) {
 	for _, status := range []message.Status{message.TimedOut, message.Nack, message.Corrupt, keep, mute} {
 		bubble(t, func(t *testing.T) {
 			r := newRig(t, 4, majority)
 			r.nodes[3].wires[0].answer(status, message.Mutate)
+			r.withoutTakeovers(3)
 			r.want(status.String(), r.do(3, set("v")), record.Unknown, "")
-			if n := r.heard(3, message.Mutate); n != 1 {
+			if n := r.nodes[3].wires[0].count(message.Mutate); n != 1 {
 				t.Errorf("%v: sent %d times", status, n)
 			}
 		})
@@ -254,8 +259,9 @@ func TestForwardAnsweredWithoutAnOutcome(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, 4, majority)
 		r.nodes[3].wires[0].answer(message.OK, message.Mutate)
+		r.withoutTakeovers(3)
 		r.want("set", r.do(3, set("v")), record.Unknown, "")
-		if n := r.heard(3, message.Mutate); n != 1 {
+		if n := r.nodes[3].wires[0].count(message.Mutate); n != 1 {
 			t.Errorf("sent %d times", n)
 		}
 	})
@@ -341,6 +347,9 @@ func TestBatchWithoutQuorumEndsInTime(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newRig(t, 4, majority)
 				r.each(0, []int{1, 2}, func(w *wire) { w.answer(status) })
+				if at != 0 {
+					r.withoutTakeovers(at)
+				}
 				s := r.nodes[at].Session()
 				defer s.Close()
 				res := make([]record.Result, 100)

@@ -12,7 +12,7 @@ import (
 // describeBefore tells the replicas which state the lane's proposal replaces, so that they need not look it up. That
 // pays for a proposal under a wide promise: no prepare or recent write has brought the key into their memory.
 func (c *Coordinator) describeBefore(l *lane, g *Group, req *message.Request) {
-	if !l.wide || len(g.members) == 1 || !c.opts.Upgraded() {
+	if !l.wide || len(g.members) == 1 {
 		return
 	}
 	if sum, ok := g.members[g.self].local.SumWith(l.p, l.hash, l.key, l.local.ballot); ok {

@@ -98,16 +98,14 @@ func (r *rig) getAll(origin int) (lookups uint64, took time.Duration) {
 
 func TestAnUncachedGetCostsOneLookup(t *testing.T) {
 	for _, c := range []struct {
-		name     string
-		origin   int
-		upgraded bool
-		want     uint64
-	}{{"at a replica", 0, true, 16}, {"at another node", 3, true, 16}, {"before the upgrade", 3, false, 32}} {
+		name   string
+		origin int
+		want   uint64
+	}{{"at a replica", 0, 16}, {"at another node", 3, 16}} {
 		bubble(t, func(t *testing.T) {
-			r := newUpgradedRig(t)
+			r := newRig(t, 4, majority)
 			r.inOrder(0, sets(12))
 			r.restartCold()
-			r.nodes[c.origin].opts.Upgraded = func() bool { return c.upgraded }
 			if lookups, took := r.getAll(c.origin); lookups != c.want || took != diskTime {
 				t.Errorf("%s: %d lookups in %v, want %d at once", c.name, lookups, took, c.want)
 			}
@@ -117,7 +115,7 @@ func TestAnUncachedGetCostsOneLookup(t *testing.T) {
 
 func TestAnUncachedSetCostsOneLookupUnderAWidePromise(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		ops := sets(12)
 		r.inOrder(0, ops)
 		r.restartCold()
@@ -141,7 +139,7 @@ func TestAnUncachedSetCostsOneLookupUnderAWidePromise(t *testing.T) {
 
 func TestDifferentSumsHideNoWrite(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.do(0, set("old"))
 		r.nodes[0].wires[2].answer(message.Unreachable)
 		r.do(0, set("new"))

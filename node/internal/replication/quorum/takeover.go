@@ -123,7 +123,7 @@ func (c *Coordinator) needsNotes(l *lane, m *mutation) bool {
 	}
 	_, folded := m.lookup(&l.state)
 	if m.ticket.ID == 0 {
-		return folded == record.MaybeFolded && c.opts.Upgraded()
+		return folded == record.MaybeFolded
 	}
 	return folded != record.IsFolded && !m.ticket.OnlyBy(&l.state, c.ownSlot())
 }
@@ -202,14 +202,10 @@ func (c *Coordinator) writeNote(l *lane, g *Group, batch []*mutation, f fold, id
 		return nil
 	}
 	l.note = receipt.BeginNote(l.note[:0], id, &l.state, l.attemptEra())
-	head := len(l.note)
 	for i, m := range batch {
 		if f.did[i] && m.ticket.ID != 0 {
 			l.note = receipt.AppendReceipt(l.note, m.ticket.ID, &f.res[i])
 		}
-	}
-	if len(l.note) == head && !c.opts.Upgraded() {
-		return nil
 	}
 	return l.note
 }

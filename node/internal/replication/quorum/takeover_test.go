@@ -13,15 +13,6 @@ import (
 	"kai/node/record"
 )
 
-// newUpgradedRig is three replicas and node 3, which holds nothing. All know takeovers and ordered batches.
-func newUpgradedRig(t *testing.T) *rig {
-	r := newRig(t, 4, majority)
-	for _, nd := range r.nodes {
-		nd.opts.Upgraded = func() bool { return true }
-	}
-	return r
-}
-
 func TestTakeoverReturnsTheTrueResult(t *testing.T) {
 	large := strings.Repeat("x", 100<<10)
 	for _, c := range []struct {
@@ -41,7 +32,7 @@ func TestTakeoverReturnsTheTrueResult(t *testing.T) {
 	} {
 		// run returns the result, and the value right after the first coordinator has applied the operation.
 		run := func(t *testing.T, fault bool) (res record.Result, value string) {
-			r := newUpgradedRig(t)
+			r := newRig(t, 4, majority)
 			if c.op.Key = key; c.before != "" {
 				r.do(0, record.Op{Kind: record.Set, Key: key, Value: []byte(c.before), Token: 7})
 			}
@@ -83,7 +74,7 @@ func TestTakeoverReturnsTheTrueResult(t *testing.T) {
 
 func TestAWakingCoordinatorAppliesNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.do(0, set("1"))
 		r.nodes[3].wires[0].answer(keep)
 		began := time.Now()
@@ -104,7 +95,7 @@ func TestAWakingCoordinatorAppliesNothing(t *testing.T) {
 
 func TestATakeoverOfAMissDoesNotBlockARestore(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].wires[0].answer(keep)
 		r.want("incr", r.do(3, incr()), record.NotFound, "")
 		restore := record.Op{Kind: record.Restore, Key: key, Value: []byte("v"), Delta: 1}
@@ -112,30 +103,10 @@ func TestATakeoverOfAMissDoesNotBlockARestore(t *testing.T) {
 	})
 }
 
-func TestNoTicketsOrNotesBeforeTheUpgrade(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, 4, majority)
-		r.want("set", r.do(3, set("1")), record.Stored, "")
-		r.nodes[3].wires[0].answer(mute)
-		r.want("incr", r.do(3, incr()), record.Unknown, "")
-		for _, nd := range r.nodes {
-			for _, w := range nd.wires {
-				w.mu.Lock()
-				for _, q := range w.log {
-					if q.Since() > message.Extended {
-						t.Errorf("a released node would not understand %+v", q)
-					}
-				}
-				w.mu.Unlock()
-			}
-		}
-	})
-}
-
 func TestAnOriginWithAWrongClockStillWrites(t *testing.T) {
 	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
 		bubble(t, func(t *testing.T) {
-			r := newUpgradedRig(t)
+			r := newRig(t, 4, majority)
 			r.nodes[3].opts.Wall = func() time.Time { return wall().Add(skew) }
 			r.do(0, set("0"))
 			for i := range uint64(3) {
@@ -149,7 +120,7 @@ func TestAnOriginWithAWrongClockStillWrites(t *testing.T) {
 
 func TestALaggingReplicaIsAvoidedAndComesBack(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		slow := r.nodes[1].wires[0]
 		// requests returns how many of 100 gets and sets go to node 0 for anything but replication.
 		requests := func() int {
@@ -178,7 +149,7 @@ func TestALaggingReplicaIsAvoidedAndComesBack(t *testing.T) {
 
 func TestHedgingHasABudget(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.each(3, []int{0, 1, 2}, func(w *wire) { w.answer(keep) }) // an overload: nobody outruns anybody
 		const clients = 4000
 		var all sync.WaitGroup
@@ -196,7 +167,7 @@ func TestHedgingHasABudget(t *testing.T) {
 
 func TestTheValueComesFromTheOwnZone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].opts.Pace.Node("a").Remote.Store(true)
 		r.nodes[3].opts.Pace.Node("c").Remote.Store(true)
 		for i := range 30 {
@@ -219,7 +190,7 @@ func TestTheValueComesFromTheOwnZone(t *testing.T) {
 func TestRequestsFailAtOnceWithoutAQuorum(t *testing.T) {
 	for _, origin := range []int{0, 3} {
 		bubble(t, func(t *testing.T) {
-			r := newUpgradedRig(t)
+			r := newRig(t, 4, majority)
 			r.do(0, set("1"))
 			for _, from := range []int{0, 3} {
 				r.each(from, []int{1, 2}, func(w *wire) { w.answer(keep); w.sick.Store(true) })
@@ -247,7 +218,7 @@ func TestRequestsFailAtOnceWithoutAQuorum(t *testing.T) {
 // applied, so the coordinator must not apply the mutation again when it wakes.
 func TestAFlushedProposalIsNotRepeatedAfterATakeover(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		stalled := false
 		r.each(0, []int{1, 2}, func(w *wire) {
 			w.setHook(func(call *message.Call) message.Status {
@@ -279,7 +250,7 @@ func TestAFlushedProposalIsNotRepeatedAfterATakeover(t *testing.T) {
 
 func TestAMutationWhoseTicketAllRefuseIsSentWithout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[3].opts.Wall = func() time.Time { return wall().Add(time.Hour) }
 		r.each(3, []int{0, 1, 2}, func(w *wire) { w.answer(keep) })
 		time.AfterFunc(timeout/2, func() { r.each(3, []int{0, 1, 2}, (*wire).release) })
@@ -291,7 +262,7 @@ func TestAMutationWhoseTicketAllRefuseIsSentWithout(t *testing.T) {
 // A node that has been paused reconnects, and that says nothing about its peers until it has had time for it.
 func TestAPauseIsNoEvidenceOfAMissingQuorum(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		woken := r.nodes[0]
 		woken.Beat()
 		time.Sleep(2 * hung)
@@ -314,7 +285,7 @@ func TestAPauseIsNoEvidenceOfAMissingQuorum(t *testing.T) {
 // The coordinators that a get has tried for its round are tried again once only those that are down remain.
 func TestAGetRetriesItsRoundBesideANodeThatIsDown(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.nodes[0].wires[2].answer(message.Unreachable)
 		r.do(0, set("v"))
 		r.nodes[3].wires[0].answer(message.Unreachable)
@@ -330,7 +301,7 @@ func TestAGetRetriesItsRoundBesideANodeThatIsDown(t *testing.T) {
 
 func TestAProposedWriteOutlastsAShortLossOfItsQuorum(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		r.do(0, set("1"))
 		r.each(0, []int{1, 2}, func(w *wire) { w.answer(message.Unreachable); w.sick.Store(true) })
 		time.AfterFunc(timeout/8, func() { r.nodes[0].Beat(); r.nodes[0].Beat() })

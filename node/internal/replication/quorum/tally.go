@@ -83,7 +83,7 @@ func (g *Group) voters(origin uint64, coordinator int, now time.Duration) mask {
 func (f *forward) openTally(l *leg, i int, now time.Duration) {
 	f.closeTally()
 	c := f.s.c
-	if f.ticket.ID == 0 || !c.opts.Votes() {
+	if f.ticket.ID == 0 {
 		return
 	}
 	if voters := f.g.voters(c.self.Load().Zone.Load(), i, now); voters != 0 {

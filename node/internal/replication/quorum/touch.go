@@ -13,7 +13,7 @@ import (
 func (c *Coordinator) markTouch(l *lane, req *message.Request) {
 	before, after := l.state.Value, l.next.Value
 	kept := len(after) >= c.opts.TouchBytes && len(before) == len(after) && &before[0] == &after[0]
-	if kept && (!l.prepared || l.unanimous) && c.opts.Touches() {
+	if kept && (!l.prepared || l.unanimous) {
 		field.SetTouch(req, l.state.Ballot)
 	}
 }
@@ -22,7 +22,7 @@ func (c *Coordinator) markTouch(l *lane, req *message.Request) {
 // value back. It waits for the disk only if mayBlock is set, and only for an operation that probably keeps the value.
 func (c *Coordinator) offerState(l *lane, g *Group, op *record.Op, mayBlock bool) record.Ballot {
 	keeps := op.Kind == record.Touch || op.Kind == record.GetAndTouch || op.Kind == record.Add
-	if g.self < 0 || len(g.members) == 1 || !c.opts.Touches() || !c.readLocal(l, g, mayBlock && keeps) {
+	if g.self < 0 || len(g.members) == 1 || !c.readLocal(l, g, mayBlock && keeps) {
 		return record.Ballot{}
 	}
 	// A reply without its record could not show that it is from a later era.

@@ -40,6 +40,7 @@ func TestForwardedSetKeepsItsParent(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, 4, majority)
 		flights := r.recordAll(flight.Options{Steady: time.Second})
+		r.withoutTakeovers(3)
 		for _, slow := range r.nodes[0].wires[1:3] {
 			slow.answer(keep, message.Accept, message.Prepare)
 			go func() { time.Sleep(timeout / 10); slow.heal(); slow.release() }()
@@ -141,7 +142,7 @@ func TestMemberThatIsAskedAgainKeepsItsSpan(t *testing.T) {
 // A batch that is refused its holds has told the replicas its traces all the same.
 func TestEveryTraceOfAnAbandonedBatchHasARoot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUpgradedRig(t)
+		r := newRig(t, 4, majority)
 		flights := r.recordAll(flight.Options{Sampler: &flight.Sampler{Ratio: 1}})[3]
 		var told []flight.Context
 		r.nodes[3].wires[0].setHook(func(call *message.Call) message.Status {

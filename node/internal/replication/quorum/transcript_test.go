@@ -78,8 +78,7 @@ func (f completionFunc) Done(call *message.Call) { f(call) }
 func newScript(t *testing.T) *script {
 	s := &script{rig: newRig(t, 3, majority), start: record.Ticks(wall()) - 1, answers: make(chan string, 8)}
 	for _, nd := range s.nodes {
-		current := func() bool { return true }
-		nd.opts.Upgraded, nd.opts.Touches, nd.opts.Hinter = current, current, s
+		nd.opts.Hinter = s
 		for _, w := range nd.wires {
 			w.setHook(func(call *message.Call) message.Status { return s.send(nd, w, call.Keep()) })
 		}
@@ -146,7 +145,6 @@ func (s *script) run(words []string) {
 		go nd.renewWide(&(*nd.wides.parts.Load())[p], p, g)
 	case "zones": // puts each node into a zone of its own
 		for _, nd := range s.nodes {
-			nd.opts.Votes = nd.opts.Upgraded
 			for i, other := range s.nodes {
 				nd.opts.Pace.Node(other.id).Zone.Store(uint64(i + 1))
 			}

@@ -17,7 +17,7 @@ func (c *Coordinator) askForVotes(l *lane, batch []*mutation, f fold, note []byt
 	}
 	l.origins = l.origins[:0]
 	for i, m := range batch {
-		if len(m.origins) == 0 || !f.did[i] || !receipt.Repeats(&f.res[i]) || !c.opts.Votes() {
+		if len(m.origins) == 0 || !f.did[i] || !receipt.Repeats(&f.res[i]) {
 			continue
 		}
 		for id := range m.origins.IDs {

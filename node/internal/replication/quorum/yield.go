@@ -156,14 +156,6 @@ func (c *Coordinator) recallReplaced(l *lane, batch []*mutation) bool {
 	return true
 }
 
-// sendable returns m if it is known and every node understands marks, and otherwise the zero Mark.
-func (c *Coordinator) sendable(m arrival.Mark) arrival.Mark {
-	if !m.Known() || !c.opts.Yields() {
-		return arrival.Mark{}
-	}
-	return m
-}
-
 // askForMark returns the Arrival of a prepare. Kai's own operations need no marks.
 func (c *Coordinator) askForMark(batch []*mutation) arrival.Mark {
 	var mark, missed arrival.Mark
@@ -173,7 +165,7 @@ func (c *Coordinator) askForMark(batch []*mutation) arrival.Mark {
 		}
 		mark = cmp.Or(mark, m.arrival)
 	}
-	return c.sendable(cmp.Or(missed, mark))
+	return cmp.Or(missed, mark)
 }
 
 // marksAMiss reports whether m is a delete that leaves its mark even if the key has no value.

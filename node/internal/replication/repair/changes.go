@@ -19,9 +19,8 @@ import (
 // maxListed bounds the answers that are held at a time, in bytes.
 const maxListed = 2 << 20
 
-// changes returns the changes of each leaf that the replica's index can answer for. A failure, such as that of a
-// peer of an earlier release, only makes it return fewer leaves. Once the answers reach maxListed, it returns the
-// questions that it has not asked.
+// changes returns the changes of each leaf that the replica's index can answer for. A failure only makes it return
+// fewer leaves. Once the answers reach maxListed, it returns the questions that it has not asked.
 func (f *fetcher) changes(
 	ctx context.Context, questions []message.Question,
 ) (byLeaf map[int][]message.Change, unasked []message.Question) {

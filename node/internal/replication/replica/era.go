@@ -10,43 +10,11 @@ import (
 	"kai/node/record"
 )
 
-// encode returns the stored form of the fence. The era is part of it, and a timed era or a limit adds a byte,
-// so that a build which would misjudge what is flushed refuses the data directory. A deleted decision adds a second
-// byte for the same purpose. f.mu is held.
+// encode returns the stored form of the fence: its ticks, the era, and two zero bytes that belong to the format.
+// OpenFence also reads the shorter forms of earlier releases. f.mu is held.
 func (f *Fence) encode(ticks uint64) []byte {
 	b := binary.LittleEndian.AppendUint64(nil, ticks)
-	marked := f.forgets || record.TimedEra(f.stagedEra) || f.eraLimit.Load() != math.MaxUint32
-	if f.stagedEra != 0 || marked {
-		b = binary.LittleEndian.AppendUint32(b, f.stagedEra)
-	}
-	if marked {
-		b = append(b, 0)
-	}
-	if f.forgets {
-		b = append(b, 0)
-	}
-	return b
-}
-
-// DeletedDecision reports whether Replica.MarkDeletedDecision was ever called on this data directory.
-func (f *Fence) DeletedDecision() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.forgets
-}
-
-// MarkDeletedDecision records that the cluster deletes the decisions of moves. It precedes this replica's first such
-// deletion. Release 0.3.0 would let a late mover decide them again.
-func (r *Replica) MarkDeletedDecision() {
-	f := r.opts.Fence
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.forgets {
-		f.forgets = true // if this write fails, the next reservation marks the fence
-		f.journal.PutMeta(fenceName, f.encode(max(f.staged, f.durable.Load())), committed(func(error) {}))
-		r.opts.Logger.Info("move_decisions_purged: the records of past moves are now deleted; " +
-			"earlier releases can neither open this directory nor join this cluster")
-	}
+	return append(binary.LittleEndian.AppendUint32(b, f.stagedEra), 0, 0)
 }
 
 var errSealed = errors.New("replica: sealed")

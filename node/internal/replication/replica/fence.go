@@ -63,7 +63,6 @@ type Fence struct {
 	mu        sync.Mutex
 	staged    uint64
 	stagedEra uint32
-	forgets   bool // the cluster has deleted a decision
 	waiting   []fenceWaiter
 	changed   chan struct{} // closed when a reservation has ended; nil if nobody waits for that
 	err       error
@@ -96,7 +95,7 @@ func OpenFence(j Journal, now func() time.Time) (*Fence, error) {
 			return nil, fmt.Errorf("replica: fence of %d bytes on disk, want 8 or 12 to 14: %w; the data directory "+
 				"has a later format, so use the build that wrote it", len(v), record.ErrCorrupt)
 		}
-		f.boot, f.forgets = binary.LittleEndian.Uint64(v), len(v) == 14
+		f.boot = binary.LittleEndian.Uint64(v)
 	}
 	f.eraLimit.Store(math.MaxUint32)
 	if len(v) >= 12 {

@@ -237,9 +237,6 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 	case !r.opts.Fence.Staged(top.Stamp.Ticks()):
 		call.Reply.Status = message.Busy
 	default:
-		if decision.Deleted(call.Key, call.Request.Record) {
-			r.MarkDeletedDecision()
-		}
 		r.take(st, call, top, b, acc, readable)
 		return
 	}

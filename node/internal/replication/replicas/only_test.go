@@ -24,7 +24,7 @@ var (
 		"internal/replication/replicas/", "internal/base/ring/",
 		"internal/test/sim/", "internal/test/fleet/", // check the rules independently
 		// encode a quorum
-		"internal/cluster/membership/meta.go", "internal/host/config/parse.go", "internal/ops/health/legacy.go",
+		"internal/cluster/membership/meta.go", "internal/host/config/parse.go",
 	}
 )
 

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/internal/test/fleet/simnet"
 )
@@ -267,10 +266,7 @@ func (c *client) flush(delay time.Duration) {
 	if c.conn == nil || f.flushing.Swap(true) {
 		return
 	}
-	flush := history.Flush{Delay: delay, Call: f.now(), Unbounded: f.clusterVersion() < upgrade.V3}
-	if flush.Unbounded {
-		flush.Delay = 0 // below version 3, a delayed flush may run at any later time
-	}
+	flush := history.Flush{Delay: delay, Call: f.now()}
 	command := fmt.Sprint("flush_all ", int(flush.Delay/time.Second))
 	f.log.Info(command, "via", c.via)
 	reply, err := c.ask(command)

@@ -10,7 +10,6 @@ import (
 	"kai/node/console"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/test/fleet/history"
 )
 
@@ -234,7 +233,7 @@ type refusals struct{ ambiguous, gap bool }
 
 // checkRestore requires kai backup restore --time to bring back a mark, or to refuse the time for an allowed reason.
 func (e *episode) checkRestore(m mark, allowed refusals) error {
-	if e.excuses(noRestore, e.BackupContinuous == 0 || m.value == "" || e.clusterVersion() < upgrade.V2) {
+	if e.excuses(noRestore, e.BackupContinuous == 0 || m.value == "") {
 		return nil
 	}
 	operator := backupctl.Controller{

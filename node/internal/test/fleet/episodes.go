@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"kai/node/internal/cluster/upgrade"
 )
 
 // An episode ends with the group at its desired size. It sets beyond if it has exceeded what Kai promises to survive
@@ -73,12 +71,8 @@ func (f *fleet) playEpisode(plan Episode) error {
 // grace is ample, or sometimes as short as a container runtime's default.
 func (e *episode) grace() time.Duration { return pick(e.random, e.ample(), e.ample(), 10*time.Second) }
 
-// upgrade makes the machines that start from now on run the current release.
-func (e *episode) upgrade() { e.oldImage = false }
-
 // terminateFirst replaces machines in turn, and trusts /readyz of each new one.
 func (e *episode) terminateFirst() error {
-	e.upgrade()
 	for _, m := range e.random.some(e.all(), 2+e.random.IntN(3)) {
 		if err := e.terminateAndReplace(m, e.grace()); err != nil {
 			return err
@@ -89,13 +83,12 @@ func (e *episode) terminateFirst() error {
 
 // terminateAndReplace is one step of terminateFirst. If m stops in order, its replacement must be ready in a minute.
 func (e *episode) terminateAndReplace(m *machine, grace time.Duration) error {
-	mixed := e.clusterVersion() < upgrade.Latest
 	m.terminate(grace)
 	stopped := e.now()
 	if err := e.awaitReady(e.launch(1, 20*time.Second)...); err != nil {
 		return err
 	}
-	if e.excuses(untimedRollout, grace < e.ample() || e.stormy || mixed) {
+	if e.excuses(untimedRollout, grace < e.ample() || e.stormy) {
 		return nil
 	}
 	if took := e.now() - stopped; took > time.Minute {
@@ -105,7 +98,6 @@ func (e *episode) terminateAndReplace(m *machine, grace time.Duration) error {
 }
 
 func (e *episode) launchFirst() error {
-	e.upgrade()
 	for _, m := range e.random.some(e.all(), 2+e.random.IntN(3)) {
 		if err := e.awaitReady(e.launch(1, 20*time.Second)...); err != nil {
 			return err
@@ -116,10 +108,8 @@ func (e *episode) launchFirst() error {
 }
 
 func (e *episode) restartInPlace() error {
-	e.upgrade()
 	for _, m := range e.all() {
 		m.shutDown(e.grace())
-		m.old.Store(false)
 		m.restart(e.random.between(0, 10*time.Second))
 		if err := e.awaitReady(m); err != nil {
 			return err
@@ -155,7 +145,7 @@ func (e *episode) loseOne() error {
 // stopTooEarly stops a second machine in order, without waiting for the replacement of a lost one to be ready.
 func (e *episode) stopTooEarly() error {
 	machines := e.random.some(e.all(), 2)
-	e.beyond = e.stormy || e.clusterVersion() < upgrade.Latest
+	e.beyond = e.stormy
 	machines[0].lose()
 	e.launch(1, time.Second)
 	e.sleep(e.random.between(10*time.Second, 25*time.Second))
@@ -182,7 +172,6 @@ func (e *episode) reclaimSeveral() error {
 	if e.random.chance(40) {
 		reclaimed()
 	}
-	e.upgrade()
 	replacements := e.launch(len(machines), pick(e.random, 10*time.Second, time.Minute))
 	reclaimed()
 	return e.awaitReady(replacements...)
@@ -200,7 +189,6 @@ func (e *episode) disaster() error {
 		defer e.fallBehind(survivor, machines[0])()
 	}
 	e.together(machines, pick(e.random, 0, 5*time.Second), (*machine).lose)()
-	e.upgrade()
 	e.launch(len(machines), 30*time.Second)
 	return nil
 }

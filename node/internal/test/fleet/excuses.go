@@ -32,7 +32,6 @@ var (
 	failedRead       = newExcuse("reads fail", 0.25)
 	anyExpiry        = newExcuse("expiring values may expire at any time, under wrong clocks", 0.20)
 	unknownFlush     = newExcuse("flushes have an unknown outcome", 0.50)
-	unboundedFlush   = newExcuse("flushes have no time bound, below cluster version 3", 0.30)
 	droppedFlush     = newExcuse("delayed flushes may be dropped by a recovery", 0.15)
 	noWrongClock     = newExcuse("storms spare the clock, because a partition has too few members", 0.20)
 	uncheckedFence   = newExcuse("fences may lead, after a step of all clocks", 0.70)
@@ -67,6 +66,5 @@ func (f *fleet) tallyHistory() {
 	open := f.history.Leeway()
 	f.addTally(anyExpiry, tally{open.AnyExpiry, open.Expiring})
 	f.addTally(unknownFlush, tally{open.UnknownFlushes, open.Flushes})
-	f.addTally(unboundedFlush, tally{open.UnboundedFlushes, open.Flushes})
 	f.addTally(droppedFlush, tally{open.DroppedFlushes, open.DelayedFlushes})
 }

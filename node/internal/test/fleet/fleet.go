@@ -57,7 +57,6 @@ type fleet struct {
 	flushing    atomic.Bool   // a flush may be pending
 	sessionKeys atomic.Uint64 // how many have been stored
 	serial      atomic.Uint64 // makes values unique
-	oldImage    bool          // new machines support only cluster version 2
 	size        int           // the group's desired size
 	storms      sync.WaitGroup
 	calmFrom    atomic.Int64 // when the last fault ends, since began
@@ -88,7 +87,7 @@ func play(plan Plan, story func(*fleet) error) Result {
 	time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // synctest starts before the records' epoch
 	f := &fleet{
 		Plan: plan, began: time.Now(), random: newDice(plan.Seed, 1), network: simnet.New(plan.Seed),
-		oldImage: plan.Mixed, size: plan.Size, events: map[string]int{}, tallies: map[excuse]tally{},
+		size: plan.Size, events: map[string]int{}, tallies: map[excuse]tally{},
 	}
 	f.ctx, f.fail = context.WithCancelCause(context.Background())
 	f.history.Skew, f.log = plan.Skew, f.journal.logger(f.ctx, f.began, "fleet")

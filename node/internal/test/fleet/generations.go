@@ -33,7 +33,7 @@ type generations struct {
 // withAutoRecovery turns KAI_AUTO_RECOVER on in half of the plans that allow it. Without a cloud that lists the
 // machines, the setting outlasts every storm.
 func (p Plan) withAutoRecovery() Plan {
-	if d := newDice(p.Seed, 47); p.BackupContinuous > 0 && !p.Mixed && d.chance(50) {
+	if d := newDice(p.Seed, 47); p.BackupContinuous > 0 && d.chance(50) {
 		if p.AutoRecover, p.Cloud = 4*time.Minute, d.chance(70); p.Cloud {
 			p.AutoRecover = 90 * time.Second
 		}

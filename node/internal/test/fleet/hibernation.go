@@ -29,7 +29,6 @@ func (e *episode) scaleToZero() error {
 		repaired = e.damagePack()
 	}
 	e.sleep(d.between(0, pick(d, 5*time.Second, 2*time.Minute, 20*time.Minute)))
-	e.upgrade()
 	stagger := pick(d, 2*time.Second, 25*time.Second, 25*time.Second, 2*time.Minute)
 	if e.stormy {
 		e.storm()
@@ -38,7 +37,6 @@ func (e *episode) scaleToZero() error {
 		e.loseWhileLoading(len(machines))
 	}
 	for _, m := range machines[:kept] {
-		m.old.Store(false)
 		m.restart(d.between(0, stagger))
 	}
 	fresh := e.launch(len(machines)-kept, stagger)

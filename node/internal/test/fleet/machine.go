@@ -30,7 +30,6 @@ type machine struct {
 	outages bucketFaults
 
 	step    atomic.Int64 // by how much its clock is wrong, besides skew
-	old     atomic.Bool  // its node supports only cluster version 2
 	ready   atomic.Bool  // the result of the last health check
 	notice  notice
 	boot    atomic.Pointer[boot]
@@ -99,7 +98,6 @@ func (f *fleet) newMachine() *machine {
 		ip:   netip.AddrFrom4([4]byte{10, 0, byte(f.launched >> 8), byte(f.launched)}),
 		disk: newDisk(f.random.fork()), notice: notice{noticed: make(chan struct{})},
 	}
-	m.old.Store(f.oldImage)
 	f.machines = append(f.machines, m)
 	return m
 }

@@ -43,7 +43,7 @@ var planMutants = []struct {
 }, {
 	name: "a late flush removes new writes", edits: []string{"keyspace.TimedEra", "keyspace.Announce"},
 	symptom: notLinearizable,
-	suits:   func(p Plan) bool { return !p.Mixed && p.Episodes[0] == Episode{Name: "interrupted flush"} },
+	suits:   func(p Plan) bool { return p.Episodes[0] == Episode{Name: "interrupted flush"} },
 }, {
 	name: "a recovery ignores the bucket's era", edits: []string{"keyspace.BucketEra"},
 	symptom: notLinearizable, suits: beginsWith("disaster"),

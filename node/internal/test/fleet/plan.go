@@ -24,8 +24,6 @@ type Plan struct {
 	Skew time.Duration
 	// WrongClock adds to each storm a machine whose clock is hours off.
 	WrongClock bool
-	// Mixed starts with machines that support only cluster version 2. Later ones support the latest.
-	Mixed bool
 	// Flushes makes clients send flush_all now and then.
 	Flushes bool
 	// Quiet starts no clients, so that a story knows every write.
@@ -72,7 +70,7 @@ func NewPlan(seed uint64) Plan {
 		PurgeAfter: 30 * time.Second, BackupInterval: pick(d, time.Minute, time.Minute, time.Hour),
 		BackupContinuous: pick(d, 0, 5*time.Second, 5*time.Second),
 		Skew:             pick(d, 0, 100*time.Millisecond, 4*time.Second),
-		Mixed:            d.chance(20), Flushes: d.chance(30), Pace: time.Second,
+		Flushes:          d.chance(30), Pace: time.Second,
 	}
 	if p.Size == 5 && d.chance(30) {
 		p.Replicas = 5

@@ -113,7 +113,7 @@ func (p *process) run(stop context.Context) error {
 	f.processes = append(f.processes, p)
 	f.mu.Unlock()
 	m.process.Store(p)
-	parts.Logger.Info("node started", "id", p.id, "boot", parts.Identity.Boot, "old", m.old.Load())
+	parts.Logger.Info("node started", "id", p.id, "boot", parts.Identity.Boot)
 	runGossip := func(ctx context.Context) error { return parts.Identity.RunMembership(ctx, gossip, parts.Logger) }
 	return p.Run(stop, member.Host{
 		Clients: []net.Listener{p.host.Listen(clientPort)}, Peers: p.host.Listen(peerPort),
@@ -139,9 +139,6 @@ func (p *process) awaitKill(ctx context.Context) error {
 func (p *process) parts() (member.Options, error) {
 	m, f := p.machine, p.machine.fleet
 	env := f.environment(m.ip.String(), m.zone)
-	if m.old.Load() {
-		env["KAI_HOLD_CLUSTER_VERSION"] = "2"
-	}
 	cfg, err := config.Load(env)
 	if err != nil {
 		return member.Options{}, err
@@ -183,9 +180,6 @@ func (p *process) membershipOptions(parts member.Options) membership.Options {
 	o.Transport, o.Advertise = p.host.Gossip(gossipPort), at(m.ip, gossipPort)
 	o.Store, o.Find = p.WatchFounding(foundingFile{m.disk, p}), m.fleet.listMachines
 	o.Starts = startsFile{m.disk, p}
-	if m.old.Load() {
-		o.Self.MaxClusterVersion, o.Self.HoldClusterVersion = 2, 0
-	}
 	m.fleet.tune(&o)
 	return o
 }

@@ -29,7 +29,7 @@ type recoveryStory struct {
 	tell    func(*stage) error
 	mutants []string
 	symptom string
-	// deaf makes the first nodes know nothing of recoveries, as those of an earlier release.
+	// deaf makes the first nodes know nothing of recoveries.
 	deaf bool
 }
 
@@ -313,7 +313,7 @@ var recoveryStories = []recoveryStory{{
 		return s.undecided(3*time.Minute, "the cloud is still running the machine")
 	},
 }, {
-	name: "a new node is cut off from nodes of an earlier release", deaf: true,
+	name: "a new node is cut off from nodes that answer no roll call", deaf: true,
 	mutants: []string{"recovery.Probe"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		defer s.split(s.launch(1, 0))()

@@ -10,7 +10,6 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/cluster/placement"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/member"
 )
 
@@ -68,13 +67,13 @@ func (f *fleet) awaitHealthy() error {
 }
 
 func (f *fleet) unhealthy() string {
-	machines, running, old := f.all(), map[ring.NodeID]bool{}, false
+	machines, running := f.all(), map[ring.NodeID]bool{}
 	for _, m := range machines {
 		p := m.running()
 		if !p.opened() || !m.ready.Load() {
 			return m.name + " is not ready: " + m.reasons()
 		}
-		running[p.id], old = true, old || m.old.Load()
+		running[p.id] = true
 	}
 	founding, configurations := f.newest()
 	for _, m := range machines {
@@ -93,9 +92,6 @@ func (f *fleet) unhealthy() string {
 		if missing || len(c.Next) > 0 || len(c.Members) != min(f.Replicas, len(machines)) {
 			return fmt.Sprintf("partition %d has the configuration %+v", p, c)
 		}
-	}
-	if v := f.clusterVersion(); !old && v != upgrade.Latest {
-		return fmt.Sprintf("the cluster version is %d", v)
 	}
 	// Nodes learn of a snapshot at their next poll of the bucket.
 	allowed := f.BackupInterval + time.Minute
@@ -196,17 +192,4 @@ func (f *fleet) recoveryPoint() time.Duration {
 		}
 	}
 	return point
-}
-
-// clusterVersion returns the lowest version of a node that serves.
-func (f *fleet) clusterVersion() upgrade.Version {
-	lowest := upgrade.Latest
-	for _, m := range f.all() {
-		if p := m.running(); m.old.Load() {
-			lowest = min(lowest, upgrade.V2)
-		} else if p.opened() {
-			lowest = min(lowest, upgrade.Version(p.Admin.LocalStatus().ClusterVersion.Current))
-		}
-	}
-	return lowest
 }

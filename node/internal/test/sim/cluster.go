@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kai/node/internal/base/ring"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/wire/message"
 )
 
@@ -36,7 +35,7 @@ type Config struct {
 	Partitions int
 	Faults     Faults
 	Skew       time.Duration // clocks are off by up to this, and jump
-	// KeepsTime runs the timekeeper. Otherwise the components read the skewed clocks, as those of release 0.3.0 do.
+	// KeepsTime runs the timekeeper. Otherwise the components read the skewed clocks.
 	KeepsTime bool
 	// awaitsQuorums runs the survey without which a restarted node does not become ready.
 	awaitsQuorums bool
@@ -68,20 +67,15 @@ type Config struct {
 	SlowLoads bool // that takes seconds, and does not fail
 	Disks     Disks
 	RealStore bool // the real store on a simulated disk, in place of the plain volume
-	Mixed     bool // each life of a node is of one of three builds: some speak only earlier versions of the protocol
 	// FlushTick, if not zero, allows flush_all, and is the interval of the keyspace's background work.
 	FlushTick time.Duration
-	// CountedEras holds the cluster at version 2.
-	CountedEras bool
 
-	adjustments  *adjustment     // see adjust
-	hold         upgrade.Version // KAI_HOLD_CLUSTER_VERSION
-	transferRate int64           // in bytes per second; 0 for no limit
-	archives     bool            // archivers poll the bucket
-	zones        int             // node i is in zone i mod zones; 0 for no zones
+	adjustments  *adjustment // see adjust
+	transferRate int64       // in bytes per second; 0 for no limit
+	archives     bool        // archivers poll the bucket
+	zones        int         // node i is in zone i mod zones; 0 for no zones
 	// heartbeat is the time between two readings of the other monotonic clocks; 0 for none.
 	heartbeat time.Duration
-	upgrading bool // each life of a node is of this build or of release 0.5.0
 	origin
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"kai/node/internal/base/ring"
 	"kai/node/internal/cluster/placement"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/replication/decision"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/simtest"
@@ -112,27 +111,6 @@ func TestDecisionsArePurged(t *testing.T) {
 	}
 }
 
-// Replicas of release 0.3.0 would let a deleted decision be made again. The upgrade purges the backlog.
-func upgradeAfterMoves(c pastMoves) error {
-	c.moveTo(0, 1, 3)
-	c.moveTo(0, 1, 2)
-	if err := c.keep([]uint32{2, 3, 4, 5}, 0, 1, 2); err != nil {
-		return err
-	}
-	c.hold = 0
-	for _, i := range []int{0, 1, 2, 3, 4, 5, 0} { // these nodes determine the version only when they start
-		c.crash(i)
-		c.start(i)
-	}
-	return c.keep([]uint32{5}, 0, 1, 2)
-}
-
-func holdAtVersion3(cfg *Config) { cfg.hold = upgrade.V3 }
-
-func TestDecisionsStayUntilAllNodesAreUpgraded(t *testing.T) {
-	mustPlayMoves(t, holdAtVersion3, upgradeAfterMoves)
-}
-
 // A member that was down during the deletion does not bring the decisions back.
 func TestDecisionsOfAStaleReplicaArePurged(t *testing.T) {
 	mustPlayMoves(t, nil, func(c pastMoves) error {
@@ -219,9 +197,4 @@ func TestDecisionOutlastsAnEarlyDeletion(t *testing.T) { mustPlayMoves(t, nil, e
 
 func TestMutantDeletesADecisionEarly(t *testing.T) {
 	mutant.Catch(t, decidedTwice, func() error { return afterMoves(t, nil, earlyDeletion) }, "decision.Early")
-}
-
-func TestMutantDeletesDecisionsBeforeTheUpgrade(t *testing.T) {
-	story := func() error { return afterMoves(t, holdAtVersion3, upgradeAfterMoves) }
-	mutant.Catch(t, "want [2 3 4 5]", story, "topology.PurgeUpgraded")
 }

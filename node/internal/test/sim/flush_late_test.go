@@ -100,9 +100,9 @@ func atEveryMessage(seed uint64, step int, play func(messages int) (interrupted 
 }
 
 // playDyingFlusher has the register's coordinator lose power during a flush_all, and return a minute later.
-func playDyingFlusher(seed uint64, counted bool, delay time.Duration) error {
+func playDyingFlusher(seed uint64, delay time.Duration) error {
 	return atEveryMessage(seed, 3, func(messages int) (bool, error) {
-		c := eraCluster(seed, func(cfg *Config) { cfg.CountedEras = counted })
+		c := eraCluster(seed, nil)
 		defer c.end()
 		members, _ := c.registerMembers()
 		victim, other := members[0], members[1]
@@ -294,63 +294,37 @@ func playReturnAfterRecovery(seed uint64, delay time.Duration) error {
 }
 
 func lateFlushes() tales {
-	dying := func(counted bool, delay time.Duration) story {
-		return func(seed uint64) error { return playDyingFlusher(seed, counted, delay) }
+	dying := func(delay time.Duration) story {
+		return func(seed uint64) error { return playDyingFlusher(seed, delay) }
 	}
 	returning := func(delay time.Duration) story {
 		return func(seed uint64) error { return playReturnAfterRecovery(seed, delay) }
 	}
 	return tales{
-		"dying flusher":            {dying(false, 0), "keyspace.Announce", "missing key later"},
-		"dying flusher, version 2": {dying(true, 0), "keyspace.Announce", "missing key later"},
-		"dying flusher, delayed":   {dying(false, 5*time.Second), "keyspace.Announce", "missing key later"},
-		"isolated flusher":         {playIsolatedFlusher, "keyspace.TimedEra", "missing key later"},
-		"register unavailable":     {playFlushWithoutRegister, "keyspace.EveryPartition", "unflushed key available"},
-		"due while down":           {playFlushDueWhileDown, "keyspace.ConfirmState", "unflushed key old"},
-		"missed cancellation":      {playMissedCancellation, "keyspace.LatestFlush", "missing key key"},
-		"recovery with a bucket":   {playRecoveryWithBucket, "keyspace.BucketEra", "from which the log takes its era"},
-		"lost nodes return":        {returning(0), "keyspace.EraLimit", "missing key old"},
-		"lost nodes return, due":   {returning(time.Minute), "keyspace.EraLimit", "missing key old"},
+		"dying flusher":          {dying(0), "keyspace.Announce", "missing key later"},
+		"dying flusher, delayed": {dying(5 * time.Second), "keyspace.Announce", "missing key later"},
+		"isolated flusher":       {playIsolatedFlusher, "keyspace.TimedEra", "missing key later"},
+		"register unavailable":   {playFlushWithoutRegister, "keyspace.EveryPartition", "unflushed key available"},
+		"due while down":         {playFlushDueWhileDown, "keyspace.ConfirmState", "unflushed key old"},
+		"missed cancellation":    {playMissedCancellation, "keyspace.LatestFlush", "missing key key"},
+		"recovery with a bucket": {playRecoveryWithBucket, "keyspace.BucketEra", "from which the log takes its era"},
+		"lost nodes return":      {returning(0), "keyspace.EraLimit", "missing key old"},
+		"lost nodes return, due": {returning(time.Minute), "keyspace.EraLimit", "missing key old"},
 	}
 }
 
 func TestLateFlush(t *testing.T)        { lateFlushes().check(t, check) }
 func TestLateFlushMutants(t *testing.T) { lateFlushes().catch(t) }
 
-// Below cluster version 3 an era has no time, so a delayed flush that could not run on time must not run at all.
-func TestOverdueCountedFlushIsDropped(t *testing.T) {
+// A flush that was stored below cluster version 3 has no era. It runs on time, also without the register.
+func TestDelayedFlushOfAnEarlyVersion(t *testing.T) {
 	simtest.Run(t, 1, func(t *testing.T) {
-		c := eraCluster(1, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
+		c := eraCluster(1, fiveNodes)
 		defer c.end()
 		members, others := c.registerMembers()
-		c.flushAll(others[0], 10*time.Second)
-		c.crash(members[0])
-		c.crash(members[1])
-		time.Sleep(time.Minute)
-		later := c.store(others[0], c.keysWithout("later", 5, members[:2]))
-		c.start(members[0])
-		c.start(members[1])
-		time.Sleep(30 * time.Second)
-		if err := c.expect(others[0], later, true); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-// A flush that was scheduled below cluster version 3 runs on time after the upgrade, also without the register.
-func TestDelayedFlushAcrossTheUpgrade(t *testing.T) {
-	simtest.Run(t, 1, func(t *testing.T) {
-		c := eraCluster(1, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
-		defer c.end()
-		members, others := c.registerMembers()
-		c.flushAll(0, 0)
 		keys := c.store(0, c.keysWithout("key", 5, members[:2]))
-		c.flushAll(0, 20*time.Second)
-		c.CountedEras = false
-		for i := range c.nodes { // a rolling restart without the hold
-			c.crash(i)
-			c.start(i)
-		}
+		pending := record.Cutoff{Delay: 20 * time.Second, Due: c.nodes[0].wall().Add(20 * time.Second)}
+		c.set(t, 0, string(record.CutoffKey()), string(pending.Encode()))
 		time.Sleep(10 * time.Second)
 		c.crash(members[0])
 		c.crash(members[1])
@@ -404,7 +378,7 @@ func TestRecoveryIgnoresAStaleCountedEra(t *testing.T) {
 	simtest.Run(t, 1, func(t *testing.T) {
 		c := eraCluster(1, func(cfg *Config) {
 			*cfg = replaceable(1)
-			cfg.Nodes, cfg.FlushTick, cfg.CountedEras = 3, time.Second, true
+			cfg.Nodes, cfg.FlushTick = 3, time.Second
 		})
 		defer c.end()
 		time.Sleep(time.Second)

@@ -26,7 +26,6 @@ func flushing(s *Scenario) {
 func flushScenarios() (all []Scenario) {
 	for _, s := range []Scenario{
 		base("flush_all"),
-		with(base("flush_all, cluster version 2"), func(s *Scenario) { s.Config.CountedEras = true }),
 		with(base("flush_all, the real store, quick restarts"), func(s *Scenario) {
 			s.Config.RealStore, s.Trouble.Quick = true, true
 		}),
@@ -65,7 +64,11 @@ func eraCluster(seed uint64, change func(*Config)) *Cluster {
 	if change != nil {
 		change(&cfg)
 	}
-	return NewCluster(cfg)
+	c := NewCluster(cfg)
+	if cfg.ReplaceAfter > 0 {
+		time.Sleep(gossipWithin) // messages are lost until then, and a request needs an exchange of the flush state
+	}
+	return c
 }
 
 func (c *Cluster) flushAll(i int, delay time.Duration) {
@@ -216,7 +219,7 @@ func playSealedFlush(seed uint64) error {
 
 // playRestartInEra restarts the only survivor of the quorum that has read a key as flushed.
 func playRestartInEra(seed uint64) error {
-	c := eraCluster(seed, func(cfg *Config) { cfg.CountedEras, cfg.FlushTick = true, time.Hour })
+	c := eraCluster(seed, func(cfg *Config) { cfg.FlushTick = time.Hour })
 	defer c.end()
 	keys := c.fill(0, "key", 3)
 	c.crash(2)

@@ -12,16 +12,10 @@ import (
 // The only survivor of the register's partition still holds a delayed flush that has since run. Running it again would
 // remove the writes of all partitions.
 func TestRecoveryRepeatsNoDelayedFlush(t *testing.T) {
-	for _, counted := range []bool{false, true} {
-		checkRecoveryRepeatsNoDelayedFlush(t, counted)
-	}
-}
-
-func checkRecoveryRepeatsNoDelayedFlush(t *testing.T, counted bool) {
 	simtest.Run(t, 1, func(t *testing.T) {
 		c := eraCluster(1, func(cfg *Config) {
 			*cfg = replaceable(1)
-			cfg.Nodes, cfg.Founders, cfg.FlushTick, cfg.CountedEras = 4, 3, 100*time.Millisecond, counted
+			cfg.Nodes, cfg.Founders, cfg.FlushTick = 4, 3, 100*time.Millisecond
 		})
 		defer c.end()
 		c.join(3)

@@ -23,17 +23,16 @@ type word struct {
 	life            int // whose address it tells
 	alive, draining bool
 	full            bool
-	left, hung      int // the life that stopped cleanly, and the one whose disk hangs
-	slot            int // -1: none yet
-	// These are the highest cluster version of its build, its hold, and the version that it has reached.
-	supports, hold, version upgrade.Version
+	left, hung      int             // the life that stopped cleanly, and the one whose disk hangs
+	slot            int             // -1: none yet
+	version         upgrade.Version // the cluster version that it has reached
 }
 
 // info describes a node by this word. A node that has not been heard from has no address.
 func (w word) info(n *node) ring.NodeInfo {
 	info := ring.NodeInfo{
 		Node: ring.Node{ID: n.id}, ClusterID: n.c.founding.ClusterID, Alive: w.alive, Draining: w.draining, Slot: w.slot,
-		MaxClusterVersion: uint8(w.supports), HoldClusterVersion: uint8(w.hold), ClusterVersion: uint8(w.version),
+		MaxClusterVersion: uint8(upgrade.Latest), ClusterVersion: uint8(w.version),
 		Full: w.full,
 	}
 	if n.c.zones > 0 {
@@ -175,9 +174,9 @@ func (m membership) View() *ring.View {
 	}
 	v := &ring.View{Self: m.id, Serial: uint64(time.Since(m.c.begun)), Nodes: make([]ring.NodeInfo, 0, len(m.c.nodes))}
 	for _, n := range m.c.nodes {
-		w := word{life: 1, alive: n.down.Load() == 0, slot: n.index, supports: upgrade.Latest}
+		w := word{life: 1, alive: n.down.Load() == 0, slot: n.index}
 		if inc := n.current(); inc != nil {
-			w.alive, w.draining, w.supports, w.hold = inc.alive(), inc.Drain.Draining(), inc.supports(), inc.hold
+			w.alive, w.draining = inc.alive(), inc.Drain.Draining()
 		}
 		v.Nodes = append(v.Nodes, w.info(n))
 	}

@@ -315,7 +315,7 @@ func (w *resumeWorld) cutOffOnceRegistered() error {
 	return w.resumedBy(c)
 }
 
-// olderRival races a provisional cluster against empty nodes that take over before they load, as d30f2ac does.
+// olderRival races a provisional cluster against empty nodes that take over before they load.
 func (w *resumeWorld) olderRival() error {
 	before, reached, release := w.hold("before FOUNDED")
 	w.propose(3, before)

@@ -11,14 +11,12 @@ import (
 	"kai/node/internal/base/limits"
 	"kai/node/internal/base/ring"
 	gossip "kai/node/internal/cluster/membership"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
 	"kai/node/internal/replication/quorum"
 	"kai/node/internal/replication/session"
-	"kai/node/internal/wire/message"
 )
 
 // incarnation is one life of a node's process: a member and its environment.
@@ -29,9 +27,7 @@ type incarnation struct {
 
 	life     int
 	born     time.Duration // since the cluster began
-	protocol uint8         // newest version that it speaks
-	hold     upgrade.Version
-	adjusted *adjustment // those of the Config when it started
+	adjusted *adjustment   // those of the Config when it started
 	volume   medium
 	links    []*link       // by node
 	source   backup.Source // what its archiver uploads; nil without a bucket
@@ -71,7 +67,6 @@ func (c *Cluster) start(i int) {
 	inc.adjusted.apply(inc, &o)
 	inc.say(0, func(w *word) {
 		w.life, w.alive, w.draining, w.version = inc.life, true, false, 0
-		w.supports, w.hold = inc.supports(), inc.hold
 	})
 	must(inc.Assemble(o))
 	inc.down.Store(0)
@@ -95,40 +90,14 @@ func (n *node) newIncarnation() *incarnation {
 	n.boots++
 	inc := &incarnation{
 		node: n, Member: member.New(), life: n.boots, born: time.Since(c.begun),
-		protocol: message.Yielding, hold: c.hold, adjusted: c.adjustments,
+		adjusted: c.adjustments,
 	}
 	inc.ctx, inc.die = context.WithCancel(context.Background())
 	inc.died = inc.ctx.Done()
-	if c.CountedEras {
-		inc.hold = upgrade.V2
-	}
-	if r := (rng{seed: mix(c.seed, 93, uint64(n.index), uint64(n.boots))}); c.Mixed && r.chance(50) {
-		inc.protocol, inc.hold = message.Oldest, upgrade.V1
-	} else if c.Mixed && r.chance(50) {
-		inc.protocol, inc.hold = message.Moving, upgrade.V1
-	} else if c.upgrading && r.chance(20) {
-		inc.protocol = withoutVotes
-	}
 	for k := range c.Nodes {
 		inc.links = append(inc.links, newLink(c, inc, k))
 	}
 	return inc
-}
-
-// withoutVotes is the protocol version of release 0.5.0.
-const withoutVotes = 6
-
-// supports is the highest cluster version of this incarnation's build.
-func (i *incarnation) supports() upgrade.Version {
-	switch {
-	case i.protocol < withoutVotes:
-		return upgrade.V1
-	case i.protocol == withoutVotes:
-		return upgrade.V4
-	case i.protocol == message.Voting:
-		return upgrade.V5
-	}
-	return upgrade.Latest
 }
 
 // options returns the member's settings and its environment, apart from the store.
@@ -141,7 +110,7 @@ func (i *incarnation) options() member.Options {
 	}
 	o := member.Options{
 		Config: config.Config{
-			Cluster: clusterName, Quorum: c.Quorum, Partitions: c.Partitions, HoldClusterVersion: int(i.hold),
+			Cluster: clusterName, Quorum: c.Quorum, Partitions: c.Partitions,
 			RequestTimeout: c.Timeout, ReplaceAfter: c.ReplaceAfter, PurgeAfter: c.PurgeAge,
 			DrainTimeout: settleWithin, ShutdownDelay: gossipWithin, Moves: 4, BackupKeep: 24,
 			TransferRate: config.Bytes(c.transferRate), MaxValueBytes: 1 << 20,

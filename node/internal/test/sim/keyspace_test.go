@@ -8,15 +8,13 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/record"
 )
 
-// staticCluster has a lossy network and little background work, so that long waits are cheap. It is held at version 1,
-// where flush_all deletes key by key.
+// staticCluster has a lossy network and little background work, so that long waits are cheap.
 func staticCluster(seed uint64) *Cluster {
 	cfg := stoppingConfig(seed, 3)
-	cfg.Moving, cfg.ReplaceAfter, cfg.FlushTick, cfg.hold = false, 0, time.Second, upgrade.V1
+	cfg.Moving, cfg.ReplaceAfter, cfg.FlushTick = false, 0, time.Second
 	return NewCluster(cfg)
 }
 

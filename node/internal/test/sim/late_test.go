@@ -9,9 +9,7 @@ import (
 
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/clock"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/replication/session"
-	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
 
@@ -320,17 +318,6 @@ func afterASuspension(s *stage, _, _ int) error {
 	return s.outcome(s.receive(lateInput{node: 1, commands: "set second", closed: true})(), "stored = second")
 }
 
-func sendsNoMarks(s *stage, node, _ int) (err error) {
-	s.delay(func(_, _ int, call *message.Call) time.Duration {
-		if call.Since() > message.Voting {
-			err = fmt.Errorf("a mark is sent with %v", call.Kind)
-		}
-		return 0
-	})
-	s.receive(lateInput{node: node, commands: "add 2, set 3"})()
-	return err
-}
-
 func lateScripts() map[string]scriptedTale {
 	open := func(commands string) lateInput { return lateInput{commands: commands} }
 	closed := func(commands string) lateInput { return lateInput{commands: commands, closed: true} }
@@ -342,7 +329,6 @@ func lateScripts() map[string]scriptedTale {
 	yielding := lateInput{commands: "set old, touch", ordered: true}
 	left := lateInput{commands: "replace a, touch", ordered: true, closed: true}
 	quiet := lateInput{commands: "set old", noreply: true}
-	held := func(cfg *Config) { cfg.hold = upgrade.V5 }
 	return map[string]scriptedTale{
 		"set before set":       tale(inSocket(closed("set old"), "set new", "stored = new"), "late.Yield"),
 		"set before delete":    tale(inSocket(open("set old"), "delete", "stored = "), ""),
@@ -385,7 +371,6 @@ func lateScripts() map[string]scriptedTale {
 		"no incr or append":       tale(inSocket(closed("incr, append 0"), "set 5", "counted stored = 60"), ""),
 		"not before its own incr": tale(inSocket(closed("incr, set 9"), "set 5", "counted stored = 9"), "late.Own"),
 		"not before its own get":  tale(inSocket(open("get, set 9"), "set 5", "found stored = 9"), "late.Own"),
-		"not before the version":  {withWrongClocks(held, sendsNoMarks), "late.Version", "a mark is sent"},
 	}
 }
 

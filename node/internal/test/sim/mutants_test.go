@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/cluster/upgrade"
+	"kai/node/internal/member"
 )
 
 // scenarioMutant is a mutant, and the change of the base scenario in which its pinned seed shows the symptom.
@@ -32,7 +32,11 @@ func TestMutants(t *testing.T) {
 			s.Config.Skew = 50 * time.Millisecond
 		}},
 		{"unknown called not applied", "quorum.Unknown", illegal, func(s *Scenario) {
-			s.Config.hold = upgrade.V5 // with overtime, few writes end while their proposals can still win
+			adjust(&s.Config, func(_ *incarnation, task *member.Task) {
+				if task.Name == "pauses" { // it grants overtime, with which few writes end while they can still win
+					task.Run = nil
+				}
+			})
 		}},
 		{"moved in one step", "placement.Joint", illegal, moving},
 		{"joint quorum closed before the transfer ended", "placement.Pulled", illegal, moving},

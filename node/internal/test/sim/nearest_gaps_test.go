@@ -264,23 +264,6 @@ func idleClusterOnlyProbes(s *stage) error {
 	return nil
 }
 
-// earlierRelease has node 0 read requests as release 0.4.0 does, which knows no mark of a nearest read.
-func earlierRelease(s *stage) error {
-	if err := s.expectAlone(3, "key", "old"); err != nil {
-		return err
-	}
-	s.lose(func(_, to int, call *message.Call) bool {
-		if to == 0 && (call.Kind == message.ReadMany || call.Kind == message.Read) {
-			call.Next = record.Ballot{}
-		}
-		return false
-	})
-	if err := s.expectAlone(3, "key", "old"); err == nil {
-		return errors.New("a replica answers alone without saying that it may")
-	}
-	return s.node(3).nearestConn().expect("key", "old", staleAnswer)
-}
-
 // largeRemoteValues do not fit into one reply, so some are read by messages of their own.
 func largeRemoteValues(s *stage) error {
 	var gets []record.Op

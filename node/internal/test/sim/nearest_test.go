@@ -359,7 +359,6 @@ var nearestScenes = []nearestScene{
 	sceneOf("damage", briefDamage, staleAnswer, "replica.DamageEndsContact"),
 	{"move", withSpareNode, missDuringAMove, "", nil},
 	{"withheld", nil, missOfAWithheldPartition, falseMiss, []string{"quorum.NearestRefusal"}},
-	{"earlier release", withSpareNode, earlierRelease, "", nil},
 
 	{"refused cas", withSpareNode, refusedCAS, refusedIsRead, []string{"replica.Doubt", "quorum.OnlySets"}},
 	{"compared during a write", nil, comparedDuringAWrite, refusedIsRead, []string{"replica.WriteInFlight"}},

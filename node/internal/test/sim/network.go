@@ -199,11 +199,6 @@ func (l *link) Send(call *message.Call) {
 		call.Completion.Done(call)
 		return
 	}
-	if to := l.c.nodes[l.to].current(); call.Since() > l.from.protocol || to != nil && call.Since() > to.protocol {
-		call.Reply = message.Reply{Status: message.Unsupported}
-		call.Completion.Done(call)
-		return
-	}
 	var delay time.Duration
 	if l.c.beforeSend != nil {
 		delay = l.c.beforeSend(l, call)
@@ -362,7 +357,7 @@ func (c *Cluster) deliver(l *link, frame []byte) bool {
 			c.net.send(flow{l.to, l.from.index, 0, about}, reply, func() bool { l.receive(reply); return true })
 		}
 	})
-	once := call.Kind == message.Mutate || call.Kind == message.Flush // a link never repeats these
+	once := call.Kind == message.Mutate // a link never repeats it
 	inc.Send(call)
 	useUp(call)
 	return !once && !refused.Load()

@@ -25,7 +25,7 @@ type quietCluster struct {
 	ports *clientPorts
 	// midBatch, if set, runs once: when a batch of node 0 holds its keys and is about to send its first write.
 	midBatch atomic.Pointer[func()]
-	// anySize makes other nodes return a value of any size to a hold, as the replicas of release 0.3.0 do.
+	// anySize makes other nodes return a value of any size to a hold.
 	anySize atomic.Bool
 }
 

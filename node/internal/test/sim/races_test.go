@@ -290,13 +290,15 @@ func (s *stage) rivalMoves() error {
 	return nil
 }
 
-// countingEras is cluster version 2 without background work, so that only replies tell a node of a flush.
-func countingEras(cfg *Config) { cfg.CountedEras, cfg.FlushTick = true, time.Hour }
+// quietEras has no background work of flushes, so that only replies tell a node of a flush.
+func quietEras(cfg *Config) { cfg.FlushTick = time.Hour }
 
 // missFlush has node 0 write a key, and miss its flush.
 func (s *stage) missFlush() {
 	s.set(s.t, 0, "key", "old")
 	s.without(0, func() { s.flushAll(1, 0) })
+	_, err := s.node(0).Fence.Next(0, 0) // behind its fence, the next write would prepare, and so learn of the flush
+	must(err)
 }
 
 func (s *stage) getAfterAMissedFlush() error {
@@ -378,16 +380,16 @@ func races() map[string]scriptedTale {
 			onStage(spares, (*stage).rivalMoves), "placement.Decide", "two configurations of one epoch",
 		},
 		"a flush reaches a quorum before its reply": {
-			onStage(countingEras, (*stage).getWithoutTheFlusher), "keyspace.EveryPartition", "unflushed key",
+			onStage(quietEras, (*stage).getWithoutTheFlusher), "keyspace.EveryPartition", "unflushed key",
 		},
 		"replies of a later era do not count": {
-			onStage(countingEras, (*stage).getAfterAMissedFlush), "quorum.LaterEra", "unflushed key",
+			onStage(quietEras, (*stage).getAfterAMissedFlush), "quorum.LaterEra", "unflushed key",
 		},
 		"proposals of an earlier era are refused": {
-			onStage(countingEras, (*stage).setAfterAMissedFlush), "replica.RefuseOldEra", "missing key",
+			onStage(quietEras, (*stage).setAfterAMissedFlush), "replica.RefuseOldEra", "missing key",
 		},
 		"a flushed proposal does not count as applied": {
-			onStage(countingEras, (*stage).setBesideASilentReplica), "quorum.FlushedAttempt", "missing key",
+			onStage(quietEras, (*stage).setBesideASilentReplica), "quorum.FlushedAttempt", "missing key",
 		},
 	}
 }

@@ -205,9 +205,9 @@ func scenarios() []Scenario {
 			widely(s)
 			s.Trouble.Moves = true
 		}),
-		with(base("two builds, mixed"), func(s *Scenario) {
+		with(base("promises of whole partitions, purges, quick restarts"), func(s *Scenario) {
 			widely(s)
-			s.Config.Mixed, s.Config.Repairing, s.Config.PurgeAge, s.Trouble.Quick = true, true, time.Millisecond, true
+			s.Config.Repairing, s.Config.PurgeAge, s.Trouble.Quick = true, time.Millisecond, true
 		}),
 		with(base("wiped disks never vote"), func(s *Scenario) { s.Trouble.Wipes = true }),
 		with(base("snapshots are restored"), restoring),

@@ -48,7 +48,7 @@ func orderedScenarios() (all []Scenario) {
 		{"repair and purge", func(s *Scenario) {
 			s.Config.Repairing, s.Config.PurgeAge, s.Load.Conditional = true, time.Millisecond, true
 		}},
-		{"mixed builds", func(s *Scenario) { s.Config.Mixed, s.Trouble.Quick = true, true }},
+		{"quick restarts", func(s *Scenario) { s.Trouble.Quick = true }},
 		{"large values, full links", func(s *Scenario) { s.Load.Large, s.Config.Faults.Full = true, 15 }},
 	} {
 		all = append(all, with(with(base("ordered batches, "+variant.name), inOrder), variant.change))

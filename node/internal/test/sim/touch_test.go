@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/member"
 	"kai/node/internal/replication/quorum"
 	"kai/node/internal/replication/session"
@@ -112,17 +111,6 @@ func TestTouchSendsNoValue(t *testing.T) {
 			s.t.Error("no ordered batch has run")
 		}
 		return errors.Join(err, s.allHold(value, 9, 0, 1, 2))
-	}))
-}
-
-func TestTouchIsWholeAtVersion3(t *testing.T) {
-	held := func(cfg *Config) { cfg.hold = upgrade.V3 }
-	checkScript(t, onStage(held, func(s *stage) error {
-		s.set(s.t, 0, "key", strings.Repeat("v", sessionBytes))
-		if n := s.traffic(func() { s.mustTouch(0, 1) }); n < 2*sessionBytes {
-			return fmt.Errorf("a touch sends %d bytes", n)
-		}
-		return nil
 	}))
 }
 

@@ -150,7 +150,7 @@ func (c *Cluster) runs(task string) bool {
 		return c.archives
 	case "cluster version":
 		// otherwise gossip is exact, and the version is final from the start
-		return c.ReplaceAfter > 0 || c.Mixed || c.upgrading
+		return c.ReplaceAfter > 0
 	case "readiness", "supply", "hung disk", "disk probe":
 		return c.ReplaceAfter > 0 && c.Moving
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kai/node/internal/base/ring"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
@@ -34,7 +33,6 @@ func zoneScenarios() (all []Scenario) {
 		with(base("purge"), purging),
 		with(with(base("flush_all, partitions move"), moving), flushing),
 		with(base("flush_all, takeovers"), flushedTakeovers),
-		with(base("mixed with release 0.5.0"), func(s *Scenario) { s.Config.upgrading, s.Trouble.Quick = true, true }),
 	} {
 		s.Name = "zones, " + s.Name
 		s.Config.zones, s.Config.Faults.Doubt = 3, min(s.Config.Faults.Doubt, 10)
@@ -199,37 +197,35 @@ func (s *stage) voteWithoutItsValue() error {
 	return nil
 }
 
-// countsNoVotes requires that a write through a node causes no request of cluster version 5.
+// countsNoVotes requires that a write through a node neither asks for votes nor causes any.
 func (s *stage) countsNoVotes(node int) error {
-	var newer atomic.Bool
+	var asked atomic.Bool
 	s.delay(func(_, _ int, call *message.Call) time.Duration {
-		newer.CompareAndSwap(false, call.Since() > withoutVotes)
+		asked.CompareAndSwap(false, call.Kind == message.Vote || len(call.Origins) > 0)
 		return 0
 	})
 	if err := s.setIsChosen(node, replicas); err != nil {
 		return err
 	}
-	if time.Sleep(50 * time.Millisecond); newer.Load() {
+	if time.Sleep(50 * time.Millisecond); asked.Load() {
 		return errors.New("votes are asked for")
 	}
 	return nil
 }
 
 func voteScripts() map[string]scriptedTale {
-	held := func(cfg *Config) { cfg.zones, cfg.hold = 3, upgrade.V4 }
-	countedEras := func(cfg *Config) { cfg.zones, cfg.FlushTick = 3, time.Hour }
+	quietEras := func(cfg *Config) { cfg.zones, cfg.FlushTick = 3, time.Hour }
 	through := func(node int) func(*stage) error { return func(s *stage) error { return s.countsNoVotes(node) } }
 	return map[string]scriptedTale{
 		"a refusal is no vote":    {onStage(inZones, (*stage).voteOfARefusal), "votes.Accepted", notChosen},
 		"a vote follows the sync": {onStage(inZones, (*stage).voteOfARefusal), "votes.Durable", notChosen},
-		"a flushed proposal gets no vote": {onStage(countedEras, (*stage).voteInALaterEra), "votes.Accepted",
+		"a flushed proposal gets no vote": {onStage(quietEras, (*stage).voteInALaterEra), "votes.Accepted",
 			notChosen},
 		"ballots are counted apart":      {onStage(inZones, (*stage).votesOfTwoBallots), "votes.OneBallot", notChosen},
 		"a move needs both quorums":      {onStage(withSpares, (*stage).votesDuringAMove), "votes.Joint", notChosen},
 		"votes count in their own epoch": {onStage(withSpares, (*stage).votesOfALaterEpoch), "votes.Epoch", notChosen},
 		"a vote has the whole result": {onStage(inZones, (*stage).voteWithoutItsValue), "votes.WholeResult",
 			"0 bytes"},
-		"votes wait for the version":      {onStage(held, through(1)), "votes.Version", "votes are asked for"},
 		"no votes without zones":          {play: onStage(nil, through(1))},
 		"none in the coordinator's zone":  {play: onStage(withSpares, through(3))},
 		"none if its zone has the quorum": {play: onStage(func(cfg *Config) { cfg.zones = 2 }, through(1))},

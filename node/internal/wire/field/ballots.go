@@ -21,7 +21,7 @@ func SetKnownState(q *message.Request, b record.Ballot) { q.Next = b }
 // KnownState returns the ballot of the state that the sender of a Prepare has, or zero.
 func KnownState(q *message.Request) record.Ballot { return q.Next }
 
-// These values of Request.Next are marks, not ballots. Releases that do not know them ignore them.
+// These values of Request.Next are marks, not ballots.
 const (
 	nearestEpoch, nearestStamp = 1, 2
 	repairEpoch                = math.MaxUint32
@@ -78,7 +78,7 @@ func PriorState(q *message.Request) (p Prior, described bool) {
 }
 
 // SetSizeLimit sets the most that the key of a Read, Prepare or Mutate may hold, or no limit for 0. Beyond it, the
-// reply is a refusal with Oversize. Release 0.3.0 ignores the limit, and 0.4.0 heeds it only with Request.Hold.
+// reply is a refusal with Oversize.
 func SetSizeLimit(q *message.Request, bytes uint32) {
 	q.Before = message.Before{Known: bytes != 0, Holds: bytes}
 }

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"kai/node/internal/base/ring"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/wire/field"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
@@ -119,7 +118,6 @@ func requestUses() []use[request] {
 
 		cursor(of(message.Transfer), "08 0000 KEY"),
 		cursor(of(message.List), "14 0000 KEY"),
-		cursor(of(message.Flush), "06 0000 KEY"),
 		cursor(changes(2), "13 8000 KEY 0100000002"),
 		sender(filled(message.ReadMany), "07 8000 016e ITEMS"),
 		sender(filled(message.Hints), "0e 8000 016e ITEMS"),
@@ -187,9 +185,6 @@ func TestBytesOfRequests(t *testing.T) {
 		var decoded request
 		if _, err := message.ParseRequest(frame, &decoded); err != nil || !u.has(&decoded) {
 			t.Errorf("%s is lost in a %v: %v", u.name, q.Kind, err)
-		}
-		if _, err := upgrade.Needs(&decoded); err != nil {
-			t.Errorf("%s: %v", u.name, err)
 		}
 	}
 }

@@ -12,8 +12,8 @@
 //	Reply.Result           the result of a Mutate
 //	Reply.Recorded         the result of a Mutate has a receipt in the key's chosen history
 //
-// message.Delta names the two ballots of a Transfer, and package record executes an Op. Package upgrade declares the
-// cluster version of each use. The compiler inlines the accessors, so they cost the request path nothing.
+// message.Delta names the two ballots of a Transfer, and package record executes an Op. The compiler inlines the
+// accessors, so they cost the request path nothing.
 package field
 
 import (

@@ -11,7 +11,7 @@ import (
 
 // This file has the meanings of Request.Key, Request.Configuration and Op.Delta.
 
-// SetCursor makes a Transfer, List, Flush or scan of continuous backup continue after a key. Empty means the start.
+// SetCursor makes a Transfer, List or scan of continuous backup continue after a key. Empty means the start.
 func SetCursor(q *message.Request, after []byte) { q.Key = after }
 
 // Cursor returns the key after which q continues. It aliases q.
@@ -34,7 +34,7 @@ func SetTopic(q *message.Request, topic string) { q.Key = []byte(topic) }
 func Topic(q *message.Request) string { return string(q.Key) }
 
 // SetVerifiedBucket says that the sender has verified the receipts of a Changes request in the bucket whose URL has the
-// given hash. Releases up to 0.5.0 neither send nor read it.
+// given hash.
 func SetVerifiedBucket(q *message.Request, urlHash []byte) { q.Key = urlHash }
 
 // VerifiedBucket returns the hash of SetVerifiedBucket, which is empty if the receipts are not verified.

@@ -27,7 +27,6 @@ var mayUse = map[string][]string{
 		"internal/replication/repair/take.go", "internal/bucket/bootstrap/",
 		"internal/frontend/keyspace/era_register.go",
 		"internal/frontend/keyspace/keyspace.go", "internal/frontend/keyspace/predict.go",
-		"internal/ops/inspect/old.go",
 	},
 	"Request.Ballot": {
 		"internal/replication/quorum/fence.go", "internal/replication/quorum/mutate.go",
@@ -44,7 +43,7 @@ var mayUse = map[string][]string{
 		"internal/replication/replica/replica.go", "internal/replication/replica/vote.go",
 	},
 	"Reply.Ballot": {
-		"internal/frontend/keyspace/predict.go", "internal/ops/inspect/old.go", "internal/replication/quorum/era.go",
+		"internal/frontend/keyspace/predict.go", "internal/replication/quorum/era.go",
 		"internal/replication/quorum/fence.go",
 		"internal/replication/quorum/read.go", "internal/replication/quorum/round.go",
 		"internal/replication/quorum/sticky.go", "internal/replication/quorum/wide.go",

@@ -38,10 +38,10 @@ func Oversize(r *message.Reply) uint64 {
 	return r.Result.Number
 }
 
-// SetNextCursor sets the key after which the next List or Flush continues. Empty means that there is no more.
+// SetNextCursor sets the key after which the next List continues. Empty means that there is no more.
 func SetNextCursor(r *message.Reply, after []byte) { r.Result.Value = after }
 
-// NextCursor returns the Cursor for the next List or Flush. It aliases r.
+// NextCursor returns the Cursor for the next List. It aliases r.
 func NextCursor(r *message.Reply) []byte { return r.Result.Value }
 
 // Late is what a coordinator tells the origin of a set or delete that a newer write has overtaken. If it leaves the

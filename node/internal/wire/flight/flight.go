@@ -74,7 +74,7 @@ func (c *Context) Sampled() bool { return message.Sampled((*[message.TraceLen]by
 // Sample says that all nodes are to keep their part.
 func (c *Context) Sample() { c[24] |= 1 }
 
-// flagInternal is Kai's own bit among a Context's flags. Release 2f1a035 ignores it.
+// flagInternal is Kai's own bit among a Context's flags.
 const flagInternal = 0x80
 
 // MarkInternal says that no client sent the request.

@@ -7,11 +7,11 @@ import (
 	"kai/node/record"
 )
 
-func TestErasTravelOnlyBetweenUpgradedNodes(t *testing.T) {
+func TestErasRoundTrip(t *testing.T) {
 	sent, got := Request{Kind: Read, Key: []byte("k"), Era: 7}, Request{}
 	_, err := ParseRequest(AppendRequest(nil, 1, &sent), &got)
-	if err != nil || got.Era != 7 || got.Since() != Extended {
-		t.Errorf("era %d, protocol %d, %v", got.Era, got.Since(), err)
+	if err != nil || got.Era != 7 {
+		t.Errorf("era %d, %v", got.Era, err)
 	}
 	var reply Reply
 	if _, err := ParseReply(AppendReply(nil, 1, &Reply{Status: Nack, LaterEra: 8}), nil, &reply); reply.LaterEra != 8 {

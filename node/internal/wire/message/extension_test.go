@@ -19,9 +19,6 @@ func TestExtendedOperationsAndResultsRoundTrip(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(q.Op, op) {
 		t.Errorf("decoded %+v (%v), want %+v", q.Op, err, op)
 	}
-	if q.Since() != Extended {
-		t.Errorf("it would be sent to a node of protocol %d", q.Since())
-	}
 
 	res := record.Result{Status: record.Found, Marks: record.Stale | record.Won, Expiry: 1 << 31, Value: []byte("v")}
 	var r Reply

@@ -103,8 +103,7 @@ func (c *cursor) opExtension(op *record.Op) {
 	op.Initial = c.u64()
 }
 
-// A result's extension is marks (1) expiry (4). Only an extended operation or a record with marks yields one, so an
-// older node never receives it.
+// A result's extension is marks (1) expiry (4). Only an extended operation or a record with marks yields one.
 func appendResultExtension(dst []byte, r *record.Result) []byte {
 	return binary.LittleEndian.AppendUint32(append(dst, byte(r.Marks)), r.Expiry)
 }

@@ -28,8 +28,7 @@ const (
 	Mutate
 	// Configure tells a replica that is behind the configuration of Partition.
 	Configure
-	// Flush asks a member of Partition to delete, by mutations, every live record that it holds of it (flush_all).
-	Flush
+	_ // retired
 	// ReadMany is a Read of several keys, whatever their partitions: see Items. The partition and epoch
 	// of the request itself mean nothing. With Digest, answers may have sums: see Answer. A Key is the ID of a sender
 	// that probes its contact; a node that has no link to that sender is Busy.
@@ -80,7 +79,7 @@ const (
 	Eras
 	// History asks a replica's change index about Partition. Items are questions (AppendQuestion), and Items of the
 	// reply are the answers to the first of them, at least one (AppendChanges). With Digest, the replica may read its
-	// change log from the disk; releases up to 0.6.0 ignore that.
+	// change log from the disk.
 	History
 	// Fetch asks a replica for the records of keys of Partition (AppendKey). Items of the reply are the records of the
 	// first keys, at least one (AppendFetched).
@@ -101,7 +100,7 @@ const (
 	numKinds
 )
 
-var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "flush", "read_many", "transfer", "pulled", "configurations",
+var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "unknown", "read_many", "transfer", "pulled", "configurations",
 	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes", "list", "eras",
 	"history", "fetch", "query", "flush_state", "receipts", "release", "vote"}
 
@@ -110,49 +109,6 @@ func (k Kind) String() string {
 		return kindNames[k]
 	}
 	return "unknown"
-}
-
-// Versions of the protocol: which requests a node understands. Two nodes agree on the newest that both know, at
-// the handshake of each link.
-const (
-	// Oldest is that of the first builds: single keys, fixed configurations.
-	Oldest uint8 = 1
-	// Moving has nearly all: moves, repair, hints, purges, promises of whole partitions, restored records.
-	Moving uint8 = 2
-	// Gathering has Sums that are answered from memory only, Gather, and Flush of one partition.
-	Gathering uint8 = 3
-	// Extended has every request that release 2f1a035 lacks.
-	Extended uint8 = 4
-	// unattended adds FlushState, tickets, notes and holds.
-	unattended uint8 = 5
-	// Newest is the highest version that adds requests in release 0.5.0. It keeps that value.
-	Newest = unattended
-	// Voting adds Vote and Origins. The version before it adds no request.
-	Voting uint8 = 7
-	// Yielding adds Arrival and Replaced, and a reading of the clock in each pong.
-	Yielding uint8 = 8
-)
-
-// Since is the oldest version of the protocol in which a node understands the request.
-func (q *Request) Since() uint8 {
-	switch {
-	case q.Arrival.Known():
-		return Yielding
-	case q.Kind == Vote || len(q.Origins) > 0:
-		return Voting
-	case q.Kind >= FlushState || q.Hold || q.Touch || q.Before.Known ||
-		len(q.Items) > 0 && (q.Kind == Accept || q.Kind == Mutate):
-		return unattended
-	case q.Kind == Transfer && !q.Ballot.IsZero(): // an older node would ignore the Delta
-		return unattended
-	case q.Era != 0 || q.Kind > Gather || q.Kind == Mutate && q.Op.Extended():
-		return Extended
-	case q.Kind == Flush || q.Kind == Gather || q.Kind == Sums && q.Digest:
-		return Gathering
-	case q.Kind > Flush || q.Kind == Mutate && q.Op.Kind >= record.Restore || record.Internal(q.Key):
-		return Moving
-	}
-	return Oldest
 }
 
 // TraceLen is the room for trace context: 16 bytes trace id, 8 span id, 1 flags.
@@ -171,7 +127,7 @@ type Request struct {
 	// Hold asks a Prepare to keep others away from the key, for Timeout if they wait. On an Accept it marks the holder.
 	Hold bool
 	// Touch says that the Record of an Accept has the value of the state at Ballot. That value is not sent, and a
-	// replica without that state answers Nack. It needs cluster version 4.
+	// replica without that state answers Nack.
 	Touch bool
 	// InMemory asks a Read to be answered before Send returns: as Busy, if that takes the disk. It is
 	// for the local replica, and not sent.
@@ -197,19 +153,17 @@ type Request struct {
 	// has, and which the reply may leave out.
 	Next record.Ballot
 	// Before may describe the state that an Accept replaces, whose ballot is Ballot. On a Read, Prepare or Mutate,
-	// its Holds is the most that the key may hold: beyond it the reply is Busy, with the size in Result.Number. Release
-	// 0.3.0 ignores that limit, and 0.4.0 heeds it only with Hold.
+	// its Holds is the most that the key may hold: beyond it the reply is Busy, with the size in Result.Number.
 	Before Before
 	// Record is the encoded record of an Accept.
 	Record []byte
 	// Items of a ReadMany, by AppendItem. A Mutate may have a ticket here, and an Accept a note: see
 	// node/internal/replication/receipt.
 	Items []byte
-	// Origins of a Mutate or an Accept ask for a Vote: see node/internal/replication/receipt. They need cluster version
-	// 5.
+	// Origins of a Mutate or an Accept ask for a Vote: see node/internal/replication/receipt.
 	Origins []byte
 	// Arrival says when a write reached Kai: on a Mutate its own, and on an Accept the one that last replaced or deleted
-	// the value. A Prepare with any Arrival asks for Reply.Replaced. It needs cluster version 6.
+	// the value. A Prepare with any Arrival asks for Reply.Replaced.
 	Arrival arrival.Mark
 	// Op of a Mutate; Op.Key equals Key.
 	Op record.Op
@@ -261,8 +215,7 @@ const (
 	TimedOut
 	// Invalid: the node could not understand the request.
 	Invalid
-	// Unsupported: the request was not sent, since the node's build is older than it is (see Request.Since); nothing was
-	// done. Made by the sender's side.
+	// Unsupported: the node does not know the topic of a Query; nothing was done.
 	Unsupported
 	numStatus
 )
@@ -285,8 +238,7 @@ func (s Status) Refused() bool {
 	return false
 }
 
-// NoRoom reports whether a replica refused a write because its disk is full: asking again soon is no use. Older builds say and
-// see only that it is busy.
+// NoRoom reports whether a replica refused a write because its disk is full: asking again soon is no use.
 func (r *Reply) NoRoom() bool { return r.Status == Busy && len(r.Items) == 1 && r.Items[0] == noRoom }
 
 // SayNoRoom makes r that refusal.

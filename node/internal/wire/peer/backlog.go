@@ -15,7 +15,7 @@ type backlog struct {
 }
 
 // Backlog returns for how long the peer has been asking bulk writers to wait, or 0 if it does not. An unhealthy peer
-// and an older release never do. While there is a backlog, calling Backlog asks the peer for news, once a Tick.
+// never does. While there is a backlog, calling Backlog asks the peer for news, once a Tick.
 func (c *Client) Backlog() time.Duration {
 	if !c.Healthy() {
 		return 0

@@ -34,8 +34,6 @@ type ClientOptions struct {
 	Identity func() Identity
 	// Admit may refuse the node that answers, as ServerOptions.Admit does one that calls; nil admits all.
 	Admit func(Identity) error
-	// Floor may exclude earlier releases; nil admits all.
-	Floor Floor
 	// Clocks, if not nil, gets a reading of the peer's clock at each heartbeat.
 	Clocks *arrival.Clocks
 
@@ -72,8 +70,6 @@ type ClientOptions struct {
 	// MinBackoff and MaxBackoff between attempts to connect (20 ms, 2 s), doubled each time, and
 	// shortened by up to half at random so that the nodes of a cluster do not come in step.
 	MinBackoff, MaxBackoff time.Duration
-
-	speak [2]uint8 // versions, for tests
 }
 
 func (o ClientOptions) withDefaults() ClientOptions {
@@ -91,12 +87,6 @@ func (o ClientOptions) withDefaults() ClientOptions {
 	}
 	if o.Up == nil {
 		o.Up = func() {}
-	}
-	if o.Floor == nil {
-		o.Floor = noFloor{}
-	}
-	if o.speak == [2]uint8{} {
-		o.speak = versions
 	}
 	def(&o.MaxValue, 1<<20)
 	def(&o.MaxCalls, maxSlots)
@@ -151,8 +141,7 @@ func NewClient(o ClientOptions) *Client {
 // call.Completion.Done is called exactly once: with the peer's reply, on the link's goroutine; with
 // TimedOut when no reply came in time or the connection broke and the request may have been sent;
 // with Unreachable when it was certainly not sent; with Busy, before Send returns, when a queue is
-// full or Timeout is negative; with Invalid, before Send returns, when it cannot be encoded; with Unsupported, before
-// Send returns, when the peer's build is too old for it.
+// full or Timeout is negative; with Invalid, before Send returns, when it cannot be encoded.
 //
 // With BulkBytes, calls may reach the peer in another order than they were sent in.
 func (c *Client) Send(call *message.Call) {
@@ -287,8 +276,7 @@ func (c *Client) connect(ctx context.Context) error {
 	in := &inbox{src: conn, maxFrame: maxHello, count: &c.count}
 	var version uint8
 	if err == nil {
-		speak := above(c.opts.Floor, c.opts.speak)
-		version, err = greet(conn, in, mine, c.opts.Node, c.opts.Admit, speak, c.opts.HandshakeTimeout)
+		version, err = greet(conn, in, mine, c.opts.Node, c.opts.Admit, versions, c.opts.HandshakeTimeout)
 	}
 	if err != nil {
 		_ = socket.Close()
@@ -306,7 +294,7 @@ func (c *Client) connect(ctx context.Context) error {
 	if c.bulk != nil {
 		c.bulk.Retry()
 	}
-	err = newLink(c, conn, in, version).run()
+	err = newLink(c, conn, in).run()
 	c.count.failures.Add(1)
 	return err
 }

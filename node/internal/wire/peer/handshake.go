@@ -36,7 +36,7 @@ type Identity struct {
 	Node ring.NodeID
 	// Boot counts the starts of the node's data directory.
 	Boot uint64
-	// Process is a random number of this start; 0 if not known (builds before this field).
+	// Process is a random number of this start.
 	Process uint64
 	// ClusterID is empty before founding: the node takes no connections then and makes none.
 	ClusterID string
@@ -102,8 +102,9 @@ type hello struct {
 	expect             ring.NodeID
 }
 
-// versions this build speaks, oldest and newest.
-var versions = [2]uint8{message.Oldest, message.Yielding}
+// versions are the oldest and the newest version of the protocol that this build speaks. A link uses the newest that
+// both nodes know.
+var versions = [2]uint8{8, 8}
 
 func appendHello(dst []byte, h *hello) []byte {
 	b := append(make([]byte, 0, 128), magic...)
@@ -138,7 +139,7 @@ func parseHello(b []byte) (h hello, err error) {
 	}
 	h.id.ClusterID, h.id.Cluster = names[0], names[3]
 	h.id.Node, h.expect = ring.NodeID(names[1]), ring.NodeID(names[2])
-	if len(b) >= 8 { // builds before this field say nothing
+	if len(b) >= 8 { // otherwise its version is refused, with a better message
 		h.id.Process = binary.LittleEndian.Uint64(b)
 	}
 	return h, nil

@@ -54,6 +54,8 @@ func TestHandshake(t *testing.T) {
 	}{
 		{"good", me, you, versions, versions, nil, 0, ""},
 		{"common version", me, you, [2]uint8{1, 3}, [2]uint8{2, 5}, nil, 0, ""},
+		{"release 0.6.0", me, you, [2]uint8{1, 7}, versions, nil, NoVersion, "upgrade the older node"},
+		{"release 0.7.0", me, you, [2]uint8{1, 8}, versions, nil, 0, ""},
 		{"no common version", me, you, [2]uint8{1, 2}, [2]uint8{3, 5}, nil, NoVersion, "1 to 2"},
 		{"server not founded", me, with(you, func(i *Identity) { i.ClusterID = "" }), versions, versions, nil, NotFounded, "has not joined"},
 		{"client not founded", with(me, func(i *Identity) { i.ClusterID = "" }), you, versions, versions, nil, NotFounded, "has not joined"},
@@ -94,7 +96,7 @@ func TestClientJudgesToo(t *testing.T) {
 		go func() {
 			in := &inbox{src: far, maxFrame: maxHello, count: new(counters)}
 			_, _ = receive(in)
-			_, _ = far.Write(appendHello(nil, &hello{low: 1, high: 1, version: 1, id: id}))
+			_, _ = far.Write(appendHello(nil, &hello{low: 8, high: 8, version: 8, id: id}))
 			_, err := receive(in)
 			heard <- err
 		}()

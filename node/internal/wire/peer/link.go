@@ -16,11 +16,10 @@ import (
 // link is one connection of a Client, from handshake to break. Calls never move to another link:
 // the reply to what was sent here can only come from here.
 type link struct {
-	c       *Client
-	version uint8 // of the protocol
-	out     outbox
-	in      *inbox
-	slots   slots // under out.mu, but for claim
+	c     *Client
+	out   outbox
+	in    *inbox
+	slots slots // under out.mu, but for claim
 
 	asleep  bool          // under out.mu: upkeep keeps no deadlines now
 	leaving bool          // under out.mu; the reader sets it: the server ends, and is asked nothing more
@@ -42,8 +41,8 @@ type link struct {
 	cause error
 }
 
-func newLink(c *Client, conn net.Conn, in *inbox, version uint8) *link {
-	l := &link{c: c, version: version, in: in, wake: make(chan struct{}, 1), asleep: true}
+func newLink(c *Client, conn net.Conn, in *inbox) *link {
+	l := &link{c: c, in: in, wake: make(chan struct{}, 1), asleep: true}
 	l.out.init(conn, c.opts.WriteTimeout, &c.count, l.giveUp)
 	l.out.crowded, l.out.stopped = l.crowded, l.stopped
 	now := int64(clock.Now())
@@ -105,9 +104,6 @@ func (l *link) run() error {
 func (l *link) send(call *message.Call) message.Status {
 	if call.Request.Check() != nil {
 		return message.Invalid
-	}
-	if l.version < message.Yielding && call.Since() > l.version {
-		return message.Unsupported
 	}
 	o := &l.out
 	o.mu.Lock()

@@ -38,8 +38,6 @@ type ServerOptions struct {
 	// boot count. Nil admits all.
 	Admit  func(Identity) error
 	Logger *slog.Logger
-	// Floor may exclude earlier releases; nil admits all.
-	Floor Floor
 	// Clocks, if not nil, is read for each heartbeat of a peer.
 	Clocks *arrival.Clocks
 	// TLS, if not nil, authenticates every connection before its hello is read. It must require and verify client
@@ -70,8 +68,6 @@ type ServerOptions struct {
 	// WriteTimeout for 256 KiB (5 s). DrainTimeout bounds how long Serve waits, at its end, for the
 	// Handler to answer (2 s).
 	HandshakeTimeout, IdleTimeout, WriteTimeout, DrainTimeout time.Duration
-
-	speak [2]uint8 // versions, for tests
 }
 
 func (o ServerOptions) withDefaults() ServerOptions {
@@ -80,12 +76,6 @@ func (o ServerOptions) withDefaults() ServerOptions {
 	}
 	if o.BatchEnd == nil {
 		o.BatchEnd = func() {}
-	}
-	if o.Floor == nil {
-		o.Floor = noFloor{}
-	}
-	if o.speak == [2]uint8{} {
-		o.speak = versions
 	}
 	def(&o.MaxValue, 1<<20)
 	def(&o.MaxConnections, 1024)
@@ -241,8 +231,7 @@ func (s *Server) serve(ctx context.Context, socket net.Conn) {
 		s.mu.Unlock()
 	}()
 	in := &inbox{src: conn, maxFrame: maxHello, count: &s.count}
-	speak := above(s.opts.Floor, s.opts.speak)
-	theirs, err := welcome(conn, in, s.opts.Identity, s.admit(full), speak, s.opts.HandshakeTimeout)
+	theirs, err := welcome(conn, in, s.opts.Identity, s.admit(full), versions, s.opts.HandshakeTimeout)
 	id := theirs.id
 	if release(); !stop() {
 		return
@@ -253,7 +242,6 @@ func (s *Server) serve(ctx context.Context, socket net.Conn) {
 	}
 	in.src, in.maxFrame = rawio.NewReader(conn), s.frame
 	x := newSession(s, conn, in)
-	x.version = theirs.version
 	s.list(func(l []*session) []*session { return append(l, x) })
 	s.count.connects.Add(1)
 	s.opts.Logger.Debug("peer connected", "node", id.Node, "boot", id.Boot)

@@ -24,8 +24,6 @@ type session struct {
 	s   *Server
 	out outbox
 	in  *inbox
-	// version is that of the protocol.
-	version uint8
 
 	// Under out.mu:
 	free        []*serverCall // given back by Done
@@ -135,9 +133,6 @@ func (x *session) handle(frame []byte, start, now time.Duration) error {
 	}
 	switch {
 	case h.Type == typePing:
-		if err := heedPing(x.s.opts.Floor, x.version, message.Body(frame)); err != nil {
-			return err
-		}
 		x.append(func(dst []byte) []byte { return x.appendPong(x.appendBacklog(dst), h.ID) })
 	case h.Type == typeRefuse:
 		body := message.Body(frame)
@@ -243,7 +238,7 @@ func (x *session) drain() {
 // appendPong answers the ping with the given ID.
 func (x *session) appendPong(dst []byte, id uint64) []byte {
 	body := make([]byte, 0, arrival.Len)
-	if x.version >= message.Yielding && x.s.opts.Clocks != nil {
+	if x.s.opts.Clocks != nil {
 		body = x.s.opts.Clocks.Mark(clock.Now()).Append(body)
 	}
 	return message.AppendControl(dst, typePong, id, body)

@@ -54,16 +54,11 @@ func (l *link) upkeep() {
 
 // ping asks for a sign of life, also if there was one just now: the answer tells how far the peer is, and a busy link may carry nothing else that does. Its id, which comes back, is the time.
 func (l *link) ping(now int64) {
-	body, err := pingBody(l.c.opts.Floor, l.version)
-	if err != nil {
-		l.fail(err)
-		return
-	}
 	o := &l.out
 	o.mu.Lock()
 	// A full queue is asked for enough already.
 	if !o.closed && len(o.buf) < l.c.opts.MaxQueueBytes {
-		o.buf = message.AppendControl(o.buf, typePing, uint64(now), body)
+		o.buf = message.AppendControl(o.buf, typePing, uint64(now), nil)
 		o.frames++
 	}
 	o.mu.Unlock()

@@ -186,7 +186,7 @@ func (h *History) newValue(set Op) *value {
 		} else if f.Return != Never {
 			continue
 		}
-		if set.Call < f.Call+f.Delay+flushReach || f.Unbounded {
+		if set.Call < f.Call+f.Delay+flushReach {
 			v.mayBeFlushed = min(v.mayBeFlushed, earliest)
 		}
 		if due := f.Return + f.Delay + slack; f.Return != Never && set.Return < earliest && !h.undone(f.Call, due) {

@@ -45,8 +45,6 @@ type Flush struct {
 	Delay time.Duration
 	// Return is Never if the outcome is unknown.
 	Call, Return time.Duration
-	// Unbounded is true below cluster version 3, where a flush of unknown outcome can remove any later write.
-	Unbounded bool
 }
 
 // Recovery is a recovery from the loss of a quorum.

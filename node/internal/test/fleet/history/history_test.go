@@ -83,7 +83,7 @@ func TestLeeway(t *testing.T) {
 		steps:      []ClockStep{{From: 100 * s, Until: 200 * s}},
 		recoveries: []Recovery{{Point: 310 * s, At: 320 * s}},
 		flushes: []Flush{
-			{Call: 10 * s, Return: Never}, {Call: 20 * s, Return: 21 * s, Unbounded: true},
+			{Call: 10 * s, Return: Never}, {Call: 20 * s, Return: 21 * s},
 			{Delay: 30 * s, Call: 30 * s, Return: 31 * s}, {Delay: 30 * s, Call: 300 * s, Return: 301 * s},
 		},
 	}
@@ -92,7 +92,7 @@ func TestLeeway(t *testing.T) {
 	}
 	h.Add(at(150, Set, "b"))
 	want := Leeway{
-		AnyExpiry: 2, Expiring: 4, UnknownFlushes: 1, UnboundedFlushes: 1, Flushes: 4,
+		AnyExpiry: 2, Expiring: 4, UnknownFlushes: 1, Flushes: 4,
 		DroppedFlushes: 1, DelayedFlushes: 2,
 	}
 	if got := h.Leeway(); got != want {

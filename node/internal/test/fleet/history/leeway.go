@@ -5,8 +5,8 @@ import "slices"
 // Leeway counts the commands for which Check accepts more than one result, beside all commands of their kind.
 type Leeway struct {
 	// AnyExpiry counts the values with a TTL whose expiry wrong clocks have left open in at least one direction.
-	AnyExpiry, Expiring                       int
-	UnknownFlushes, UnboundedFlushes, Flushes int
+	AnyExpiry, Expiring     int
+	UnknownFlushes, Flushes int
 	// DroppedFlushes counts the acknowledged delayed flushes that a recovery may have dropped.
 	DroppedFlushes, DelayedFlushes int
 }
@@ -32,9 +32,6 @@ func (h *History) Leeway() (l Leeway) {
 	}
 	for _, f := range h.flushes {
 		count(&l.UnknownFlushes, &l.Flushes, f.Return == Never)
-		if f.Unbounded {
-			l.UnboundedFlushes++
-		}
 		if f.Delay > 0 && f.Return != Never {
 			count(&l.DroppedFlushes, &l.DelayedFlushes, h.undone(f.Call, f.Return+f.Delay+h.Skew+rounding))
 		}
