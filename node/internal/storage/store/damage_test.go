@@ -151,7 +151,7 @@ func opensWhole(t *testing.T, dir, what string, want map[string]uint64) {
 		if err != nil && !errors.Is(err, record.ErrCorrupt) {
 			t.Errorf("%s: %s: %v", what, key, err)
 		}
-		if err == nil && (!found || uint64(record.PeekBallot(enc).Stamp) != n) {
+		if err == nil && !s.HasLost(p) && (!found || uint64(record.PeekBallot(enc).Stamp) != n) {
 			lost++
 		}
 	}
