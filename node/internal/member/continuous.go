@@ -78,7 +78,7 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 	return nil
 }
 
-// closeLog implements drain.Backup.Tail.
+// closeLog implements drain.Log.Tail.
 func (m *Member) closeLog(
 	ctx context.Context, d *DataPath, h generation.Own, t drain.Tail,
 ) (base string, err error) {
@@ -95,20 +95,6 @@ func (m *Member) closeLog(
 		},
 		Record: func(ctx context.Context, name string) error { return h.CompleteWithTail(ctx, t.Number, name) },
 	})
-}
-
-// finalSnapshot is the type of drain.Backup.Final.
-type finalSnapshot = func(ctx context.Context, name string, turn func(partition int) time.Duration) error
-
-// thenLog returns a function that takes a final snapshot, and then extends the log past its cut.
-func (d *DataPath) thenLog(take finalSnapshot) finalSnapshot {
-	return func(ctx context.Context, name string, turn func(int) time.Duration) error {
-		err := take(ctx, name, turn)
-		if err == nil {
-			d.Continuous.PassSnapshot(ctx)
-		}
-		return err
-	}
 }
 
 // purgeAge is the purge age of a node with a bucket.

@@ -5,7 +5,10 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/ring"
+	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/storage/store"
@@ -15,25 +18,31 @@ import (
 func (m *Member) newDrainer() *drain.Drainer {
 	cfg := m.cfg
 	return drain.New(tuned(m, drain.Options{
-		Self: m.self, View: m.membership.View, SetDraining: m.setDraining, Notice: m.o.Cloud.Notice,
-		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
+		Self: m.self, Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
-		Loading: m.joining, MayHoldWrites: m.mayHoldWrites,
-		MarkInput: func() func() bool { return m.Clients.MarkInput() }, OnlyNoreply: func() { m.Clients.OnlyNoreply() },
-		NoreplyOpen: m.noreplyOpen, EndNoreply: m.endNoreply,
-		WasReady: m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.clocks.Cluster, Logger: m.log,
+		Node: drainNode{m}, Gossip: drainNode{m}, Clients: drainNode{m}, Cloud: m.o.Cloud,
+		Wall: m.clocks.Cluster, Logger: m.log,
 	}))
 }
 
-// noreplyOpen implements drain.Options.NoreplyOpen.
-func (m *Member) noreplyOpen() bool {
-	port := m.port.Load()
-	return port != nil && isClosed(m.Clients.NoreplyUsed()) && !isClosed(port.served)
+// drainNode implements drain.Node, drain.Gossip and drain.Clients.
+type drainNode struct{ m *Member }
+
+func (n drainNode) SetStopping(step string)          { n.m.Lifecycle.SetStopping(step) }
+func (n drainNode) WasReady() bool                   { return n.m.Lifecycle.WasReady() }
+func (n drainNode) Loading() bool                    { return n.m.joining() }
+func (n drainNode) MayHoldWrites() bool              { return n.m.mayHoldWrites() }
+func (n drainNode) View() *ring.View                 { return n.m.membership.View() }
+func (n drainNode) MarkInput() (pending func() bool) { return n.m.Clients.MarkInput() }
+func (n drainNode) OnlyNoreply()                     { n.m.Clients.OnlyNoreply() }
+
+func (n drainNode) NoreplyOpen() bool {
+	port := n.m.port.Load()
+	return port != nil && isClosed(n.m.Clients.NoreplyUsed()) && !isClosed(port.served)
 }
 
-// endNoreply implements drain.Options.EndNoreply.
-func (m *Member) endNoreply() {
-	if port := m.port.Load(); port != nil {
+func (n drainNode) EndNoreply() {
+	if port := n.m.port.Load(); port != nil {
 		port.endNoreply()
 	}
 }
@@ -47,32 +56,57 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// setDraining never withdraws the drain of a failed disk. A hang may end in a failure before the Drainer is attached.
-func (m *Member) setDraining(on bool) {
-	if m.membership.SetDraining(on); !on && m.store.Failure() != nil {
-		m.membership.SetDraining(true)
+// SetDraining never withdraws the drain of a failed disk. A hang may end in a failure before the Drainer is attached.
+func (n drainNode) SetDraining(on bool) {
+	if n.m.membership.SetDraining(on); !on && n.m.store.Failure() != nil {
+		n.m.membership.SetDraining(true)
 	}
 }
 
-func (m *Member) attachDrain(d *DataPath) {
-	f := d.Founding
-	drainable := drain.Cluster{
-		Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer, Voting: m.votes(d), Topology: d.Topology,
-		Gate: m.Seal, Meta: m.store, FromSnapshot: f.Snapshot != "", Damaged: d.hasDamage,
+// drainData implements drain.Replica, drain.Snapshots and drain.Log.
+type drainData struct {
+	*archive.Archiver // nil without a bucket
+	m                 *Member
+	d                 *DataPath
+	hibernations      generation.Own
+}
+
+func (x drainData) Voting() bool                            { return x.m.votes(x.d)() }
+func (x drainData) Damaged() bool                           { return x.d.hasDamage() }
+func (x drainData) Probe(ctx context.Context) error         { return x.m.probeOpenBucket(ctx) }
+func (x drainData) Finish(ctx context.Context) (int, error) { return x.d.Continuous.Finish(ctx) }
+
+func (x drainData) Tail(ctx context.Context, t drain.Tail) (base string, err error) {
+	return x.m.closeLog(ctx, x.d, x.hibernations, t)
+}
+
+func (x drainData) Final(ctx context.Context, name string, turn func(int) time.Duration) error {
+	return x.extendLog(ctx, x.Archiver.Final(ctx, name, turn))
+}
+
+func (x drainData) FinalIncrement(ctx context.Context, name string, turn func(int) time.Duration) error {
+	return x.extendLog(ctx, x.Archiver.FinalIncrement(ctx, name, turn))
+}
+
+// extendLog follows a final snapshot, whose error it returns. After a success, it extends the log past the cut.
+func (x drainData) extendLog(ctx context.Context, err error) error {
+	if err == nil && x.d.Continuous != nil {
+		x.d.Continuous.PassSnapshot(ctx)
 	}
-	if a := d.Archiver; a != nil {
-		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
-		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
-		drainable.Backup.ReadBackDue = a.ReadBackDue
-		drainable.Backup.Probe = m.probeOpenBucket
-		hibernations := m.own(f)
-		drainable.Backup.Locked, drainable.Backup.MarkLocked = m.Seal.Locked, hibernations.MarkLocked
-		if drainable.Hibernations = hibernations; d.Continuous != nil {
-			drainable.Backup.Tail = func(ctx context.Context, t drain.Tail) (string, error) {
-				return m.closeLog(ctx, d, hibernations, t)
-			}
-			drainable.Backup.FinishLog = d.Continuous.Finish
-			drainable.Backup.Final, drainable.Backup.FinalIncrement = d.thenLog(a.Final), d.thenLog(a.FinalIncrement)
+	return err
+}
+
+func (m *Member) attachDrain(d *DataPath) {
+	f, data := d.Founding, drainData{Archiver: d.Archiver, m: m, d: d}
+	drainable := drain.Cluster{
+		Quorum: f.Quorum, FromSnapshot: f.Snapshot != "",
+		Table: d.Table, Peers: m.Mesh.Peer, Topology: d.Topology, Replica: data, Gate: m.Seal, Meta: m.store,
+	}
+	if d.Archiver != nil {
+		data.hibernations = m.own(f)
+		drainable.Snapshots, drainable.Hibernations = data, data.hibernations
+		if d.Continuous != nil {
+			drainable.Log = data
 		}
 	}
 	m.Drain.Attach(tuned(m, drainable))

@@ -33,7 +33,7 @@ type clientPort struct {
 	supervised bool
 	// idle is closed when the node should stop for lack of commands, and served when all connections are closed.
 	idle, served chan struct{}
-	// endNoreply closes quorumEnds. See drain.Options.EndNoreply.
+	// endNoreply closes quorumEnds. See drain.Clients.EndNoreply.
 	endNoreply func()
 	quorumEnds chan struct{}
 }

@@ -64,7 +64,7 @@ func (w *Watcher) report(err error) { w.log.Warn("cloud API request failed", "er
 // Noticed is closed at the first notice.
 func (w *Watcher) Noticed() <-chan struct{} { return w.noticed }
 
-// Notice implements drain.Options.Notice.
+// Notice implements drain.Cloud.
 func (w *Watcher) Notice() (by, heldUntil time.Time, noticed bool) {
 	d := w.notice.Load()
 	if d == nil {

@@ -16,7 +16,7 @@ func (d *Drainer) census(ctx context.Context) map[ring.NodeID]answer {
 		return nil
 	}
 	answers := d.withoutHung(d.survey(ctx, c, 0, 0))
-	for _, info := range d.o.View().Nodes {
+	for _, info := range d.o.Gossip.View().Nodes {
 		if info.Draining && answers[info.ID].stance == staying {
 			answers[info.ID] = answer{stance: leaving}
 		}
@@ -74,7 +74,7 @@ func (d *Drainer) Serving(ctx context.Context) (partitions int) {
 
 // withoutHung marks the staying peers whose disks hang as absent: they answer surveys, but accept no writes.
 func (d *Drainer) withoutHung(answers map[ring.NodeID]answer) map[ring.NodeID]answer {
-	for _, info := range d.o.View().Nodes {
+	for _, info := range d.o.Gossip.View().Nodes {
 		if info.Hung && info.ID != d.o.Self && answers[info.ID].stance == staying {
 			answers[info.ID] = answer{}
 		}

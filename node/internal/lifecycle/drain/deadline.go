@@ -6,7 +6,7 @@ import "time"
 
 // clamp returns t, or the last moment at which the process can exit before the cloud's deadline.
 func (s *stop) clamp(t time.Time) time.Time {
-	if by, _, _ := s.o.Notice(); !by.IsZero() {
+	if by, _, _ := s.o.Cloud.Notice(); !by.IsZero() {
 		return earliest(t, by.Add(-s.o.Timing.Exit))
 	}
 	return t
@@ -21,7 +21,7 @@ func (s *stop) timeout() time.Time { return s.clamp(s.began.Add(s.o.Timeout)) }
 // deadline is when the node must stop: at the timeout, or later if a quorum depends on the node and a lifecycle hook
 // keeps the instance running.
 func (s *stop) deadline() time.Time {
-	_, until, _ := s.o.Notice()
+	_, until, _ := s.o.Cloud.Notice()
 	if until.IsZero() || len(s.risk.critical) == 0 || s.o.Timeout == 0 {
 		return s.timeout()
 	}
@@ -50,7 +50,7 @@ func (s *stop) halfway(t time.Time) time.Time { return s.began.Add(t.Sub(s.began
 // hardDeadline reports whether the deadline cannot be extended, or half of a hook's time is used up.
 // The first moment is exempt, because the hook is not known until the first heartbeat.
 func (s *stop) hardDeadline() bool {
-	by, _, noticed := s.o.Notice()
+	by, _, noticed := s.o.Cloud.Notice()
 	switch {
 	case !noticed || !by.IsZero() || !s.signalled.IsZero():
 		return true

@@ -131,7 +131,7 @@ func (d *Drainer) SetDrain(on, shrink bool) error {
 			}
 			return errors.New("cannot hand over this node's partitions: " + why)
 		}
-	case !c.Voting():
+	case !c.Replica.Voting():
 		return errors.New("cannot cancel the drain: this node does not vote; see kai status")
 	}
 	d.shrinks.Store(on && (shrink || d.count(isReceiver) < c.Quorum.N))
@@ -143,7 +143,7 @@ func (d *Drainer) SetDrain(on, shrink bool) error {
 
 // count counts the other live nodes that have a slot and match.
 func (d *Drainer) count(match func(ring.NodeInfo) bool) (count int) {
-	for _, info := range d.o.View().Nodes {
+	for _, info := range d.o.Gossip.View().Nodes {
 		if info.ID != d.o.Self && info.Alive && info.Slot >= 0 && match(info) {
 			count++
 		}
@@ -158,7 +158,7 @@ func (d *Drainer) cannotDrain(c *Cluster) string {
 	if others := d.count(isReceiver); others < c.Quorum.N {
 		return fmt.Sprintf("%d other nodes for %d replicas", others, c.Quorum.N)
 	}
-	if !c.Voting() {
+	if !c.Replica.Voting() {
 		return "this node does not vote"
 	}
 	return ""
@@ -167,7 +167,7 @@ func (d *Drainer) cannotDrain(c *Cluster) string {
 // cannotLeave is cannotDrain for a node that will not return. With shrink, one receiver is enough. One of two nodes
 // may always leave, because the other can continue alone but not with an absent member.
 func (d *Drainer) cannotLeave(c *Cluster, shrink bool) string {
-	if others := d.count(isReceiver); (shrink && others > 0 || others == 1 && inPairs(c.Table)) && c.Voting() {
+	if others := d.count(isReceiver); (shrink && others > 0 || others == 1 && inPairs(c.Table)) && c.Replica.Voting() {
 		return ""
 	}
 	return d.cannotDrain(c)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func noBucket(_ *Options, c *Cluster) { c.Backup = nil }
+func noBucket(_ *Options, c *Cluster) { c.Snapshots = nil }
 
 // notice is a termination notice with a deadline or a lifecycle hook.
 func notice(deadline, hook time.Duration) func(*Options, *Cluster) {
@@ -21,8 +21,15 @@ func notice(deadline, hook time.Duration) func(*Options, *Cluster) {
 		if hook > 0 {
 			held = time.Now().Add(hook)
 		}
-		o.Notice = func() (time.Time, time.Time, bool) { return by, held, true }
+		o.Cloud = fakeCloud{by, held, true}
 	}
+}
+
+type hungGate struct{ Gate }
+
+func (hungGate) Freeze(context.Context, time.Duration) error {
+	time.Sleep(time.Hour)
+	return nil
 }
 
 func TestStop(t *testing.T) {
@@ -78,7 +85,7 @@ func TestStop(t *testing.T) {
 		"no timeout":  {size: 3, with: "bc", tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }, err: errNoTimeout},
 		"bucket down": {size: 3, with: "bc", before: bucketDown, err: errDeadline, after: drainTimeout},
 		"hung disk": {size: 1, err: errDeadline, after: drainTimeout, tune: func(_ *Options, c *Cluster) {
-			c.Backup.Freeze = func(context.Context, time.Duration) error { time.Sleep(time.Hour); return nil }
+			c.Gate = hungGate{c.Gate}
 		}},
 		"two peers crashed": {size: 3, err: errUnreadable,
 			before: func(w *world) { w.node("b").down.Store(true); w.node("c").down.Store(true) }},
@@ -244,10 +251,8 @@ func TestNoUndoWithoutAVote(t *testing.T) {
 }
 
 func TestStopBeforeBootstrap(t *testing.T) {
-	d := New(Options{
-		SetStopping: func(string) {}, Notice: noNotice, Loading: never, Timeout: time.Hour,
-		MarkInput: func() func() bool { return never },
-	})
+	n := new(fakeNode)
+	d := New(Options{Node: n, Clients: n, Cloud: fakeCloud{}, Timeout: time.Hour})
 	if r := d.Stop(t.Context(), nil); r != (Result{}) || d.State() != Stopped {
 		t.Errorf("result %+v, state %s", r, d.State())
 	}

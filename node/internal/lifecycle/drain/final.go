@@ -31,7 +31,7 @@ var (
 // cannotSnapshot explains why no final snapshot can be taken now.
 func (s *stop) cannotSnapshot() error {
 	switch {
-	case s.c.Backup == nil:
+	case s.c.Snapshots == nil:
 		return errNoBucket
 	case s.o.Timeout == 0:
 		return errNoTimeout
@@ -67,7 +67,7 @@ func (s *stop) anySilent() bool {
 }
 
 // quorumBack reports whether a frozen node's partitions have a quorum without it after all.
-func (s *stop) quorumBack() bool { return len(s.risk.critical) == 0 && s.c.Voting() }
+func (s *stop) quorumBack() bool { return len(s.risk.critical) == 0 && s.c.Replica.Voting() }
 
 // check runs state Checking. The node has published its stance before it asks, so of two nodes that stop together at
 // least one sees the other.
@@ -140,7 +140,7 @@ func (s *stop) freeze(ctx context.Context) error {
 	s.o.Logger.Warn("this stop ends a quorum: refusing writes and taking a final snapshot",
 		"partitions", len(s.risk.critical), "timeout", remaining(s.deadline()))
 	grace := min(s.o.RequestTimeout, time.Until(s.deadline())) / 10
-	err := s.supervise(ctx, func(ctx context.Context) error { return s.c.Backup.Freeze(ctx, grace) })
+	err := s.supervise(ctx, func(ctx context.Context) error { return s.c.Gate.Freeze(ctx, grace) })
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (s *stop) quiesce(ctx context.Context) error {
 
 // upload retries until the snapshot is complete or ctx ends, and then returns the last error.
 func (s *stop) upload(ctx context.Context, name string, turn func(int) time.Duration) error {
-	return s.retry(ctx, "final snapshot failed; retrying", func() error { return s.c.Backup.Final(ctx, name, turn) })
+	return s.retry(ctx, "final snapshot failed; retrying", func() error { return s.c.Snapshots.Final(ctx, name, turn) })
 }
 
 // retry calls attempt until it succeeds, ctx ends or a brief stop gives up, and then returns the last error.
@@ -370,7 +370,7 @@ func (s *stop) reportUnsaved(ctx context.Context, err error) {
 		return
 	}
 	missing := "all writes (no snapshot is known)"
-	if b := s.c.Backup; b != nil && !b.Newest().IsZero() {
+	if b := s.c.Snapshots; b != nil && !b.Newest().IsZero() {
 		missing = "writes since " + b.Newest().UTC().Format(time.RFC3339)
 	}
 	critical := s.risk.critical

@@ -12,7 +12,7 @@ const finishTimeout = 5 * time.Second
 // beginFinish starts the last upload of the log, at most once. It runs beside a final snapshot, for which the
 // supervisor may not wait.
 func (s *stop) beginFinish(ctx context.Context) {
-	if s.finished != nil || s.c.Backup == nil || s.c.Backup.FinishLog == nil {
+	if s.finished != nil || s.c.Log == nil {
 		return
 	}
 	s.finished = background(func() error {
@@ -37,11 +37,11 @@ func (s *stop) skipFinish(cause error) { s.finished = background(func() error { 
 // finishLog freezes the replica first, or it could acknowledge writes after the upload.
 func (s *stop) finishLog(ctx context.Context) error {
 	if s.frozenAt.Load() == 0 {
-		if err := s.c.Backup.Freeze(ctx, min(s.o.RequestTimeout, finishTimeout)/10); err != nil {
+		if err := s.c.Gate.Freeze(ctx, min(s.o.RequestTimeout, finishTimeout)/10); err != nil {
 			return err
 		}
 	}
-	records, err := s.c.Backup.FinishLog(ctx)
+	records, err := s.c.Log.Finish(ctx)
 	if err == nil {
 		s.o.Logger.Info("the log has this node's last writes", "records", records)
 	}
@@ -54,7 +54,7 @@ func (s *stop) awaitFinish(ctx context.Context) bool {
 	if s.finished == nil {
 		return false
 	}
-	if by, _, _ := s.o.Notice(); !by.IsZero() { // the node must still report the outcome and exit
+	if by, _, _ := s.o.Cloud.Notice(); !by.IsZero() { // the node must still report the outcome and exit
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, by.Add(-s.o.Timing.Exit/2))
 		defer cancel()

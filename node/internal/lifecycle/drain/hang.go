@@ -65,10 +65,10 @@ func ProbeDisk(ctx context.Context, meta cluster.Meta) {
 
 // announce gossips whether this node should hold no partitions. The caller holds d.mu.
 func (d *Drainer) announce() {
-	d.o.SetDraining(d.draining.Load() || d.abandoned.Load())
+	d.o.Gossip.SetDraining(d.draining.Load() || d.abandoned.Load())
 	// A node that loses its vote announces a drain too, and may have done so just now.
-	if c := d.cluster.Load(); c != nil && !c.Voting() {
-		d.o.SetDraining(true)
+	if c := d.cluster.Load(); c != nil && !c.Replica.Voting() {
+		d.o.Gossip.SetDraining(true)
 	}
 }
 

@@ -28,7 +28,9 @@ func TestHungDiskDrainsUntilItResponds(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var draining, hung atomic.Bool
 			var waiting atomic.Int64
-			tune := func(o *Options, _ *Cluster) { o.ReplaceAfter, o.SetDraining = time.Minute, draining.Store }
+			tune := func(o *Options, _ *Cluster) {
+				o.ReplaceAfter, o.Gossip = time.Minute, watchedGossip{o.Gossip, draining.Store}
+			}
 			n := newWorld(t, 4, tune).nodes[0]
 			go n.WatchDisk(t.Context(), Disk{
 				Waiting: func() time.Duration { return time.Duration(waiting.Load()) },
@@ -59,7 +61,7 @@ func TestPausedProcessDoesNotDrain(t *testing.T) {
 			var drained, sawHang bool
 			d := New(Options{
 				ReplaceAfter: time.Minute,
-				SetDraining:  func(draining bool) { drained = drained || draining },
+				Gossip:       watchedGossip{set: func(draining bool) { drained = drained || draining }},
 				Logger:       slog.New(slog.DiscardHandler),
 			})
 			var resumed time.Time
@@ -101,7 +103,7 @@ func TestDiskThatHangsDuringALoad(t *testing.T) {
 		tasks.Go(func() { _ = s.Run(ctx) })
 
 		var draining, hung atomic.Bool
-		d := New(Options{ReplaceAfter: time.Minute, SetDraining: draining.Store, Logger: log})
+		d := New(Options{ReplaceAfter: time.Minute, Gossip: watchedGossip{set: draining.Store}, Logger: log})
 		waiting := func() time.Duration { return s.Stats().Waiting }
 		disk := Disk{Waiting: waiting, Limit: store.DiskHangs, SetHung: hung.Store}
 		loading, loaded := context.WithCancel(ctx)
@@ -121,3 +123,11 @@ func TestDiskThatHangsDuringALoad(t *testing.T) {
 		}
 	})
 }
+
+// watchedGossip reports each call of SetDraining.
+type watchedGossip struct {
+	Gossip
+	set func(bool)
+}
+
+func (g watchedGossip) SetDraining(on bool) { g.set(on) }

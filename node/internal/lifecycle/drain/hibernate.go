@@ -167,13 +167,13 @@ func (s *stop) probe(ctx context.Context) error {
 	if s.idle != nil || s.Hibernating() {
 		return nil
 	}
-	return s.c.Backup.Probe(ctx)
+	return s.c.Snapshots.Probe(ctx)
 }
 
 // markLocked lets the generation's seal be pruned if locked suspensions block every quorum. Nothing waits for it,
 // because a failure only leaves the seal in the bucket.
 func (s *stop) markLocked(ctx context.Context) {
-	number, answers, mark := s.hibernation, s.risk.answers, s.c.Backup.MarkLocked
+	number, answers, mark := s.hibernation, s.risk.answers, s.c.Hibernations.MarkLocked
 	locked := func(id ring.NodeID) bool { return answers[id].joined == number && answers[id].locked }
 	if number != 0 && blocks(s.c, locked) {
 		background(func() error { return mark(ctx, number) })

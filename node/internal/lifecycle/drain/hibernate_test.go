@@ -16,15 +16,12 @@ func TestStopWaitsForSlotsOnlyIfThereIsASnapshotToLoad(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			delivered := time.Now().Add(gossipDelay)
 			w := newWorld(t, 3, func(o *Options, c *Cluster) {
-				current := o.View
 				o.Hibernate, c.FromSnapshot = true, fromSnapshot
-				o.View = func() *ring.View {
-					v := current()
+				o.Gossip = editedGossip{o.Gossip, func(v *ring.View) {
 					if time.Now().Before(delivered) {
 						v.Nodes[1].Slot = -1
 					}
-					return v
-				}
+				}}
 			})
 			w.stop("a")
 			a := w.node("a")

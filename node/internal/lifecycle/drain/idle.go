@@ -67,7 +67,7 @@ func (s *stop) increment(ctx context.Context, name string, turn func(int) time.D
 		ctx, release = s.optional(ctx)
 		defer release()
 	}
-	err := s.c.Backup.FinalIncrement(ctx, name, turn)
+	err := s.c.Snapshots.FinalIncrement(ctx, name, turn)
 	if err != nil && errors.Is(context.Cause(ctx), errClientWaits) {
 		return errClientWaits
 	}
@@ -87,7 +87,7 @@ func (s *stop) readBackDue(ctx context.Context, name string, turn func(int) time
 	defer cancel()
 	ctx, release := s.cancelWhen(ctx, func() bool { return s.idle.signalled() || s.idle.awaited() }, nil)
 	defer release()
-	return s.c.Backup.ReadBackDue(ctx, name, turn)
+	return s.c.Snapshots.ReadBackDue(ctx, name, turn)
 }
 
 // uploadWhileIdle is upload for a node that does not hibernate. All of it is optional, because the next start has the
@@ -96,7 +96,7 @@ func (s *stop) uploadWhileIdle(ctx context.Context, name string, turn func(int) 
 	ctx, release := s.optional(ctx)
 	defer release()
 	take := func(name string) error {
-		attempt := func() error { return s.c.Backup.FinalIncrement(ctx, name, turn) }
+		attempt := func() error { return s.c.Snapshots.FinalIncrement(ctx, name, turn) }
 		return s.retry(ctx, "final snapshot failed; retrying", attempt)
 	}
 	err := take(name)

@@ -7,6 +7,24 @@ import (
 	"time"
 )
 
+// slowSnapshots never ends a read-back by itself, nor with hangs a snapshot.
+type slowSnapshots struct {
+	Snapshots
+	hangs bool
+}
+
+func (s slowSnapshots) FinalIncrement(ctx context.Context, _ string, _ func(int) time.Duration) error {
+	if s.hangs {
+		<-ctx.Done()
+	}
+	return ctx.Err()
+}
+
+func (slowSnapshots) ReadBackDue(ctx context.Context, _ string, _ func(int) time.Duration) bool {
+	<-ctx.Done()
+	return false
+}
+
 // Every case stops a single node whose read-back, or else whose snapshot, never ends by itself.
 func TestWhatEndsTheOptionalWorkOfAnIdleStop(t *testing.T) {
 	const second, never = time.Second, time.Hour
@@ -24,16 +42,7 @@ func TestWhatEndsTheOptionalWorkOfAnIdleStop(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newWorld(t, 1, func(_ *Options, c *Cluster) {
-					c.Backup.FinalIncrement = func(ctx context.Context, _ string, _ func(int) time.Duration) error {
-						if tt.snapshotHangs {
-							<-ctx.Done()
-						}
-						return ctx.Err()
-					}
-					c.Backup.ReadBackDue = func(ctx context.Context, _ string, _ func(int) time.Duration) bool {
-						<-ctx.Done()
-						return false
-					}
+					c.Snapshots = slowSnapshots{c.Snapshots, tt.snapshotHangs}
 				}).node("a")
 				defer time.AfterFunc(tt.signal, func() { close(n.signal) }).Stop()
 				began := time.Now()

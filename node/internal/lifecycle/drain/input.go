@@ -14,7 +14,7 @@ const inputOnShortNotice = 2 * time.Second
 const InputWithoutDrain = 100 * time.Second
 
 func (s *stop) markInput() {
-	s.pending = s.o.MarkInput()
+	s.pending = s.o.Clients.MarkInput()
 	s.hasInput.Store(s.pending())
 }
 
@@ -33,7 +33,7 @@ func (s *stop) awaitInput(ctx context.Context) {
 			return
 		}
 		if s.finishesLog() && passed(s.began.Add(inputOnShortNotice)) {
-			s.o.OnlyNoreply()
+			s.o.Clients.OnlyNoreply()
 		}
 		if time.Since(began) >= s.o.Timing.Settle {
 			s.progress.Do(func() {
@@ -48,7 +48,7 @@ func (s *stop) awaitInput(ctx context.Context) {
 // their writes are refused. Resetting their connections is not enough, because they connect again.
 func (s *stop) endNoreply() {
 	if len(s.risk.critical) > 0 {
-		s.o.EndNoreply()
+		s.o.Clients.EndNoreply()
 	}
 }
 
@@ -82,7 +82,7 @@ func (s *stop) mayAwaitInput() bool {
 
 // finishesLog reports whether the stop must upload the end of the log, because it ends a quorum.
 func (s *stop) finishesLog() bool {
-	return len(s.risk.critical) > 0 && s.c.Backup != nil && s.c.Backup.FinishLog != nil
+	return len(s.risk.critical) > 0 && s.c.Log != nil
 }
 
 // inputCutoff is when the wait for input ends.
@@ -91,10 +91,10 @@ func (s *stop) inputCutoff() time.Time {
 	switch {
 	case s.o.Timeout == 0: // no snapshot follows
 		return s.clamp(s.began.Add(InputWithoutDrain))
-	case len(s.risk.critical) == 0 || s.c.Backup == nil:
+	case len(s.risk.critical) == 0 || s.c.Snapshots == nil:
 		// The connections still have to end, and a peer that stops meanwhile may make a final snapshot necessary.
 		end := s.timeout().Add(-s.o.Timing.Exit - s.o.RequestTimeout)
-		if s.c.Backup != nil && !s.result.Drained {
+		if s.c.Snapshots != nil && !s.result.Drained {
 			return earliest(end, s.halfway(s.timeout()))
 		}
 		return end

@@ -9,11 +9,13 @@ import (
 	"time"
 )
 
+type emptyLog struct{ Log }
+
+func (emptyLog) Finish(context.Context) (int, error) { return 0, nil }
+
 func TestStopWaitsForClientInput(t *testing.T) {
 	const second, endless = time.Second, time.Hour
-	withLog := func(_ *Options, c *Cluster) {
-		c.Backup.FinishLog = func(context.Context) (int, error) { return 0, nil }
-	}
+	withLog := func(_ *Options, c *Cluster) { c.Log = emptyLog{} }
 	noDrain := func(o *Options, _ *Cluster) { o.Timeout = 0 }
 	// Node a has the input. The first of the stopped nodes must exit within three seconds after the given time.
 	for name, tt := range map[string]struct {
@@ -91,7 +93,7 @@ func TestStopEndsNoreplyClientsBeforeTheQuorum(t *testing.T) {
 				var stops sync.WaitGroup
 				stops.Go(func() { w.stop(tt.first) })
 				stops.Go(func() { time.Sleep(moment); w.stop(tt.later) })
-				for ; tt.ends && a.noreplyOpen(); time.Sleep(time.Millisecond) {
+				for ; tt.ends && a.NoreplyOpen(); time.Sleep(time.Millisecond) {
 					writable := 0
 					for _, n := range w.nodes {
 						if !n.down.Load() && !n.frozen.Load() {

@@ -11,69 +11,101 @@ import (
 	"kai/node/internal/cluster"
 )
 
-// Options configures a Drainer. Every function is required.
+// Options configures a Drainer. All fields but Timing are required.
 type Options struct {
 	Self ring.NodeID
-	View func() *ring.View
-	// SetDraining gossips whether this node should hold no partitions. It must not block.
-	SetDraining func(bool)
-	// SetStopping reports each step of a stop to the lifecycle.
-	SetStopping func(step string)
+
 	// Timeout, ShutdownDelay and RequestTimeout are KAI_DRAIN_TIMEOUT, KAI_SHUTDOWN_DELAY and KAI_REQUEST_TIMEOUT.
 	Timeout, ShutdownDelay, RequestTimeout time.Duration
-	// WasReady reports whether the node has ever been ready. If not, there is no shutdown delay.
-	WasReady func() bool
-	// Notice reports whether the cloud will terminate this instance, its deadline, and how long a lifecycle hook can
-	// postpone the termination. Either time may be zero.
-	Notice func() (by, heldUntil time.Time, noticed bool)
 	// Hibernate is KAI_HIBERNATE. ReplaceAfter is KAI_REPLACE_AFTER: how long a hibernating node waits for the other
 	// old nodes before it resumes from the bucket instead, and how long a hung disk keeps its partitions.
 	Hibernate    bool
 	ReplaceAfter time.Duration
-	// Loading reports whether the node, before Attach, is loading the cluster's initial snapshot.
-	Loading func() bool
-	// MayHoldWrites reports, before Attach, whether the disk may hold acknowledged writes.
-	MayHoldWrites func() bool
-	// MarkInput marks the client input that has arrived. pending reports whether it is still being carried out.
-	MarkInput func() (pending func() bool)
-	// OnlyNoreply makes the node refuse every write that asks for a reply. Only noreply input is pending from then on.
-	OnlyNoreply func()
-	// NoreplyOpen reports whether clients have used noreply, and the client port has not ended. It must not block.
-	NoreplyOpen func() bool
-	// EndNoreply ends the client port as soon as NoreplyOpen is true. It does not wait, and may be called repeatedly.
-	EndNoreply func()
-	Timing     Timing
+	Timing       Timing
+
+	Node    Node
+	Gossip  Gossip
+	Clients Clients
+	Cloud   Cloud
 	// Wall names final snapshots.
 	Wall   func() time.Time
 	Logger *slog.Logger
 }
 
+// Node is the node that drains or stops.
+type Node interface {
+	// SetStopping reports each step of a stop.
+	SetStopping(step string)
+	// WasReady reports whether the node has ever been ready. If not, there is no shutdown delay.
+	WasReady() bool
+	// Loading reports, before Attach, whether the node is loading the cluster's initial snapshot.
+	Loading() bool
+	// MayHoldWrites reports, before Attach, whether the disk may hold acknowledged writes.
+	MayHoldWrites() bool
+}
+
+// Gossip is the cluster's membership.
+type Gossip interface {
+	View() *ring.View
+	// SetDraining announces whether this node should hold no partitions. It must not block.
+	SetDraining(bool)
+}
+
+// Clients is the client port, whose input a stop carries out.
+type Clients interface {
+	// MarkInput marks the input that has arrived. pending reports whether it is still being carried out.
+	MarkInput() (pending func() bool)
+	// OnlyNoreply refuses every further write that asks for a reply. Only noreply input is pending from then on.
+	OnlyNoreply()
+	// NoreplyOpen reports whether clients have used noreply, and the port has not ended. It must not block.
+	NoreplyOpen() bool
+	// EndNoreply ends the port as soon as NoreplyOpen is true. It does not wait, and may be called repeatedly.
+	EndNoreply()
+}
+
+// Cloud announces the termination of the machine.
+type Cloud interface {
+	// Notice reports whether the cloud will terminate the machine, its deadline, and how long a lifecycle hook can
+	// postpone that. Either time may be zero.
+	Notice() (by, heldUntil time.Time, noticed bool)
+}
+
 // Cluster is what a Drainer needs once the cluster exists.
 type Cluster struct {
 	Quorum ring.Quorum
-	Table  cluster.Table
-	Peers  cluster.Peers
-	// Voting reports whether the local replica takes part in quorums.
-	Voting func() bool
-	// Damaged reports whether the local replica has a partition that awaits repair. It must not block.
-	Damaged  func() bool
-	Topology Topology
 	// FromSnapshot is true if the initial members load a snapshot before they announce their slots.
 	FromSnapshot bool
-	// Backup is nil if there is no bucket.
-	Backup *Backup
-	// Hibernations is nil if there is no bucket.
-	Hibernations Hibernations
-	Gate         Gate
+
+	Table    cluster.Table
+	Peers    cluster.Peers
+	Topology Topology
+	Replica  Replica
+	Gate     Gate
 	// Meta stores the claims of the old disks.
 	Meta cluster.Meta
+
+	// Snapshots and Hibernations are nil without a bucket. Log is nil without continuous backup.
+	Snapshots    Snapshots
+	Hibernations Hibernations
+	Log          Log
 }
 
-// Gate suspends the local replica for a hibernation. *seal.Seal implements it.
+// Replica is the state of the local replica. Its methods must not block.
+type Replica interface {
+	// Voting reports whether it takes part in quorums.
+	Voting() bool
+	// Damaged reports whether it has a partition that awaits repair.
+	Damaged() bool
+}
+
+// Gate makes the local replica refuse writes. *seal.Seal implements it.
 type Gate interface {
+	// Freeze lasts until the node exits. Suspend is for a hibernation, and lasts until Resume.
+	Freeze(ctx context.Context, grace time.Duration) error
 	Suspend(ctx context.Context, number uint32, grace time.Duration) error
 	Resume(ctx context.Context, number uint32) error
 	Suspended() (number uint32, durable bool)
+	Locked() bool
 	Ended() bool
 }
 
@@ -90,6 +122,8 @@ type Hibernations interface {
 	// Wake and TakeOver claim a hibernation for the old disks and for empty nodes. Current tells who won.
 	Wake(ctx context.Context, number uint32) error
 	TakeOver(context.Context) error
+	// MarkLocked records that a quorum of the old disks is locked; see Gate.Locked.
+	MarkLocked(ctx context.Context, number uint32) error
 }
 
 // Topology is this node's part in partition moves.
@@ -101,37 +135,35 @@ type Topology interface {
 	Informed() bool
 }
 
-// Backup is how a stopping node reaches the bucket.
-type Backup struct {
-	// Freeze makes the node refuse all writes until it exits. See seal.Seal.Freeze.
-	Freeze func(ctx context.Context, grace time.Duration) error
+// Snapshots takes the final snapshot of a stop. In its methods, turn returns how long the work must stall before this
+// node takes over a partition.
+type Snapshots interface {
 	// Probe checks that the bucket can be written.
-	Probe func(context.Context) error
+	Probe(context.Context) error
 	// Final begins or joins the named snapshot, reading through a repair.Merger, and returns nil once it is complete.
-	// turn is how long the snapshot must stall before this node uploads a partition.
-	Final func(ctx context.Context, name string, turn func(partition int) time.Duration) error
+	Final(ctx context.Context, name string, turn func(partition int) time.Duration) error
 	// FinalIncrement is Final without reading back the packs that the snapshot reuses. Hibernations use it.
-	FinalIncrement func(ctx context.Context, name string, turn func(partition int) time.Duration) error
-	// Tail uploads what the continuous backup lacks, and records a hibernation that resumes from the log. The error is
-	// backup.ErrDamaged if the snapshot that the log extends is, whether or not the tail was recorded. After a success,
-	// base is the snapshot that this node has verified. Another node's tail may have been recorded first. Tail is nil
-	// without continuous backup.
-	Tail func(context.Context, Tail) (base string, err error)
-	// FinishLog uploads the records of the frozen replica that the continuous backup may lack. It is nil if Tail is.
-	FinishLog func(context.Context) (records int, err error)
-	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
-	// reports whether any is damaged or missing.
-	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
+	FinalIncrement(ctx context.Context, name string, turn func(partition int) time.Duration) error
+	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, and reports whether any is damaged or
+	// missing.
+	ReadBack(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
 	// ReadBackDue is ReadBack for the packs that have become due for the scrub since the snapshot's parent. Only
 	// StopIdle uses it.
-	ReadBackDue func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
-	// Locked is seal.Seal.Locked, and MarkLocked is generation.Own.MarkLocked.
-	Locked     func() bool
-	MarkLocked func(ctx context.Context, number uint32) error
+	ReadBackDue(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
 	// Leave withdraws from scheduled snapshots. It waits for this node's uploads to be published, and for its prune.
-	Leave func(context.Context)
+	Leave(context.Context)
 	// Newest returns the cut of the newest complete snapshot, or zero.
-	Newest func() time.Time
+	Newest() time.Time
+}
+
+// Log is the continuous backup.
+type Log interface {
+	// Tail uploads what the log lacks, and records a hibernation that resumes from it. The error is backup.ErrDamaged
+	// if the snapshot that the log extends is, whether or not the tail was recorded. After a success, base is the
+	// snapshot that this node has verified. Another node's tail may have been recorded first.
+	Tail(context.Context, Tail) (base string, err error)
+	// Finish uploads the records of the frozen replica that the log may lack.
+	Finish(context.Context) (records int, err error)
 }
 
 // Timing overrides the intervals of a stop. Zero fields take their defaults.

@@ -17,7 +17,7 @@ var errCannotHibernate = errors.New("too few replicas were running, voting and s
 
 // Hooked reports whether a group will terminate the instance and has set no time, so that it waits for this node.
 func (d *Drainer) Hooked() bool {
-	by, _, noticed := d.o.Notice()
+	by, _, noticed := d.o.Cloud.Notice()
 	return noticed && by.IsZero()
 }
 
@@ -75,7 +75,7 @@ func (s *stop) prove(ctx context.Context) (proof string, needed error) {
 // acknowledged write. Unlike risk.critical, it includes the partitions of a node that does not vote: its disk may still
 // hold the only copy.
 func (s *stop) dependentPartitions() (count int) {
-	view := s.o.View()
+	view := s.o.Gossip.View()
 	sound := func(id ring.NodeID) bool {
 		info, _ := view.Find(id)
 		return s.risk.answers[id].stance == staying && !s.risk.answers[id].damaged && !info.Full

@@ -11,12 +11,7 @@ func TestFullPeerIsNoProof(t *testing.T) {
 	for _, full := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 3, func(o *Options, _ *Cluster) {
-				view := o.View
-				o.View = func() *ring.View {
-					v := view()
-					v.Nodes[1].Full = full
-					return v
-				}
+				o.Gossip = editedGossip{o.Gossip, func(v *ring.View) { v.Nodes[1].Full = full }}
 			})
 			w.stop("a")
 			if r := w.node("a").result; (r.Needed != nil) != full || (r.Proof == "") != full {

@@ -20,7 +20,7 @@ func (s *stop) readBackBriefly(ctx context.Context, name string, turn func(int) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return s.c.Backup.ReadBack(ctx, name, turn)
+	return s.c.Snapshots.ReadBack(ctx, name, turn)
 }
 
 // readBackRest runs after a hibernation is recorded. It reads for two thirds of the time that is left, and uses the
@@ -34,9 +34,9 @@ func (s *stop) readBackRest(ctx context.Context, number uint32, snapshot string,
 		reading, cancel := context.WithTimeout(working, left*2/3)
 		defer cancel()
 		// Another node may have completed a repair before this one found its damage.
-		for attempt, name := 1, snapshot; s.c.Backup.ReadBack(reading, name, turn); attempt++ {
+		for attempt, name := 1, snapshot; s.c.Snapshots.ReadBack(reading, name, turn); attempt++ {
 			name = backup.RepairName(snapshot, attempt)
-			if err := s.c.Backup.FinalIncrement(working, name, turn); err != nil {
+			if err := s.c.Snapshots.FinalIncrement(working, name, turn); err != nil {
 				return err
 			}
 		}

@@ -41,7 +41,7 @@ func NewRemote(d *Drainer, queries *query.Service) Remote {
 
 // DrainNode implements web.NodeDrainer.
 func (r Remote) DrainNode(ctx context.Context, node string, on, shrink bool) (console.Drain, error) {
-	info, known := r.local.o.View().Find(ring.NodeID(node))
+	info, known := r.local.o.Gossip.View().Find(ring.NodeID(node))
 	if !known {
 		return console.Drain{}, fmt.Errorf("the cluster has no node %.40q: kai status lists the full IDs", node)
 	}

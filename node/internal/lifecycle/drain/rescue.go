@@ -11,7 +11,7 @@ import (
 
 // spares lists the other nodes to which gossip says that a partition can move.
 func (s *stop) spares() (ids []ring.NodeID) {
-	for _, info := range s.o.View().Nodes {
+	for _, info := range s.o.Gossip.View().Nodes {
 		if info.ID != s.o.Self && info.Alive && info.Slot >= 0 && isReceiver(info) && !info.Full {
 			ids = append(ids, info.ID)
 		}
@@ -21,7 +21,7 @@ func (s *stop) spares() (ids []ring.NodeID) {
 
 // canRescue reports whether this stop would end the quorum of a partition that running nodes can take over.
 func (s *stop) canRescue() bool {
-	if len(s.risk.critical) == 0 || !s.c.Voting() || s.Hibernating() {
+	if len(s.risk.critical) == 0 || !s.c.Replica.Voting() || s.Hibernating() {
 		return false
 	}
 	stays := func(id ring.NodeID) bool { return s.risk.answers[id].stance == staying }

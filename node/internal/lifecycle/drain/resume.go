@@ -185,7 +185,7 @@ func haveQuorums(c *Cluster, match func(ring.NodeID) bool) bool {
 
 func (s *sleeper) aliveInGossip() func(ring.NodeID) bool {
 	alive := map[ring.NodeID]bool{}
-	for _, n := range s.o.View().Nodes {
+	for _, n := range s.o.Gossip.View().Nodes {
 		alive[n.ID] = n.Alive
 	}
 	return func(id ring.NodeID) bool { return alive[id] }

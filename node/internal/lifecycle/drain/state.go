@@ -55,5 +55,5 @@ func (d *Drainer) enter(to State) {
 		panic(fmt.Sprintf("drain: no transition from %q to %q", from, to))
 	}
 	d.state.Store(uint32(to))
-	d.o.SetStopping(to.String())
+	d.o.Node.SetStopping(to.String())
 }

@@ -88,7 +88,7 @@ func (d *Drainer) runStop(ctx context.Context, signal <-chan struct{}, idle *idl
 	s := &stop{
 		Drainer: d, signal: signal, idle: idle, began: time.Now(), progress: rate.Sometimes{Interval: progressInterval},
 	}
-	if d.o.ShutdownDelay > 0 && d.o.WasReady() {
+	if d.o.ShutdownDelay > 0 && d.o.Node.WasReady() {
 		s.delay = d.o.ShutdownDelay
 		d.o.Logger.Info("serving until load balancers notice the shutdown", "for", s.delay.String())
 	}
@@ -168,7 +168,7 @@ func (s *stop) wait(ctx context.Context) State {
 	if s.o.Timeout == 0 {
 		return s.serveDelay(ctx)
 	}
-	if b := s.c.Backup; b != nil {
+	if b := s.c.Snapshots; b != nil {
 		s.left = background(func() error { b.Leave(ctx); return nil })
 	}
 	for s.refresh(ctx); ; {
@@ -188,7 +188,7 @@ func (s *stop) wait(ctx context.Context) State {
 // awaitAttach lets a node that has restarted under a lifecycle hook open its data path, without which it can neither
 // save its writes nor prove that others have them. The drain timeout counts from then.
 func (s *stop) awaitAttach(ctx context.Context) {
-	for s.cluster.Load() == nil && s.Hooked() && s.o.MayHoldWrites() && !s.noteSignal() &&
+	for s.cluster.Load() == nil && s.Hooked() && s.o.Node.MayHoldWrites() && !s.noteSignal() &&
 		beat.Sleep(ctx, s.o.Timing.Survey) {
 		s.began = time.Now()
 		s.progress.Do(func() {
@@ -202,10 +202,10 @@ func (s *stop) awaitLoads(ctx context.Context) {
 	loading := func() bool {
 		c := s.cluster.Load()
 		if c == nil {
-			return s.o.Loading()
+			return s.o.Node.Loading()
 		}
 		// Without a snapshot to load, a missing slot only means that gossip has yet to deliver it.
-		return c.FromSnapshot && slices.ContainsFunc(s.o.View().Nodes, func(n ring.NodeInfo) bool {
+		return c.FromSnapshot && slices.ContainsFunc(s.o.Gossip.View().Nodes, func(n ring.NodeInfo) bool {
 			return n.Alive && n.Slot < 0 && cluster.Held(c.Table, n.ID) > 0 // initial members get slots once loaded
 		})
 	}
@@ -218,7 +218,7 @@ func (s *stop) awaitLoads(ctx context.Context) {
 
 // shouldHandOver is false for a node that has too few receivers and may return with its disk.
 func (s *stop) shouldHandOver(held int) bool {
-	if s.brief || !s.c.Voting() || s.Hibernating() || held == 0 && !s.c.Topology.HasSlot() {
+	if s.brief || !s.c.Replica.Voting() || s.Hibernating() || held == 0 && !s.c.Topology.HasSlot() {
 		return false
 	}
 	if s.abandoned.Load() && len(s.risk.critical) == 0 {
@@ -227,7 +227,7 @@ func (s *stop) shouldHandOver(held int) bool {
 	if s.lastToStop() && !s.anySilent() {
 		return false // moves would only interrupt the journals from which the cluster hibernates
 	}
-	if _, _, noticed := s.o.Notice(); noticed && held > 0 {
+	if _, _, noticed := s.o.Cloud.Notice(); noticed && held > 0 {
 		return true // the disk will be lost, so wait for replacements
 	}
 	if s.Shrinks() && s.cannotLeave(s.c, true) == "" {
@@ -306,7 +306,7 @@ func (s *stop) stranded() bool {
 			return false
 		}
 	}
-	if _, _, noticed := s.o.Notice(); noticed {
+	if _, _, noticed := s.o.Cloud.Notice(); noticed {
 		// The disk will be lost, so only a snapshot can take the place of a handover.
 		return s.snapshotDue() || s.covered() || s.lastToStop()
 	}

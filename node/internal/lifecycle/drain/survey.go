@@ -57,7 +57,7 @@ type answer struct {
 	// hibernates is true if the node may join a hibernation. joined is the one for which it is durably suspended.
 	hibernates bool
 	joined     uint32
-	locked     bool // see Backup.Locked
+	locked     bool // see Gate.Locked
 	waking     bool // see Drainer.waking
 	damaged    bool // see Cluster.Damaged
 	hasInput   bool // see Drainer.hasInput
@@ -72,15 +72,15 @@ func (d *Drainer) ownAnswer() answer {
 	a := answer{stance: states[state].stance, frozenAt: d.frozenAt.Load()}
 	c := d.cluster.Load()
 	switch {
-	case c == nil || !c.Voting():
+	case c == nil || !c.Replica.Voting():
 		return answer{}
 	case state == Stopped && a.frozenAt != 0:
 		a.stance = finished
 	}
-	a.damaged, a.hasInput, a.noreply = c.Damaged(), d.hasInput.Load(), d.o.NoreplyOpen()
+	a.damaged, a.hasInput, a.noreply = c.Replica.Damaged(), d.hasInput.Load(), d.o.Clients.NoreplyOpen()
 	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
 		if number, durable := c.Gate.Suspended(); durable {
-			a.joined, a.locked = number, c.Backup != nil && c.Backup.Locked()
+			a.joined, a.locked = number, c.Snapshots != nil && c.Gate.Locked()
 			a.waking = d.waking()
 		}
 	}
@@ -150,7 +150,7 @@ func (d *Drainer) Unthrottled(p ring.Partition) bool {
 	if c == nil || int(p) >= c.Table.Snapshot().Len() {
 		return false
 	}
-	now, members, view := time.Now(), c.Table.Configuration(p).Members, d.o.View()
+	now, members, view := time.Now(), c.Table.Configuration(p).Members, d.o.Gossip.View()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	urgent := func(id ring.NodeID) bool { return now.Before(d.urgentUntil[id]) }
@@ -178,7 +178,7 @@ func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernatio
 	for _, id := range replicas.Nodes(cluster.Configurations(c.Table)...) {
 		ask[id] = true
 	}
-	for _, info := range d.o.View().Nodes {
+	for _, info := range d.o.Gossip.View().Nodes {
 		if info.Alive && info.Slot >= 0 {
 			ask[info.ID] = true
 		}

@@ -30,7 +30,7 @@ type Tail struct {
 // to send clients, so the shutdown delay would only use up the time before the nodes are killed. A cloud's
 // notice without a signal leaves time to wait for replacements.
 func (s *stop) lastToStop() bool {
-	if _, _, noticed := s.o.Notice(); noticed && s.signalled.IsZero() {
+	if _, _, noticed := s.o.Cloud.Notice(); noticed && s.signalled.IsZero() {
 		return false
 	}
 	for _, a := range s.risk.answers {
@@ -44,7 +44,7 @@ func (s *stop) lastToStop() bool {
 // recordTail makes the cluster resumable from its log, if that can be proven complete. It takes at most half of the
 // time that is left, because a snapshot is needed otherwise.
 func (s *stop) recordTail(ctx context.Context) {
-	if s.c.Backup.Tail == nil {
+	if s.c.Log == nil {
 		return
 	}
 	limit := time.Now().Add(min(time.Until(s.deadline()), s.o.Timeout) / 2)
@@ -62,7 +62,7 @@ func (s *stop) recordTail(ctx context.Context) {
 		err = s.supervise(ctx, func(ctx context.Context) error {
 			ctx, cancel := context.WithDeadline(ctx, limit)
 			defer cancel()
-			base, failed := s.c.Backup.Tail(ctx, t)
+			base, failed := s.c.Log.Tail(ctx, t)
 			if failed == nil {
 				verified.Store(base)
 			} else if !errors.Is(failed, backup.ErrDamaged) {

@@ -30,6 +30,7 @@ type world struct {
 
 type fakeNode struct {
 	*Drainer
+	w           *world
 	inputUntil  time.Time                 // when its clients' input is carried out
 	onlyNoreply atomic.Pointer[time.Time] // since when
 	// noreply is set if its clients use noreply. portEnds is then when the last of their connections ends.
@@ -46,23 +47,77 @@ type fakeNode struct {
 // portTakes is how long a client port takes to end.
 const portTakes = 1500 * time.Millisecond
 
-func (n *fakeNode) endNoreply() {
+func (n *fakeNode) EndNoreply() {
 	if n.noreply.Load() {
 		n.portEnds.CompareAndSwap(nil, new(time.Now().Add(portTakes)))
 	}
 }
 
-func (n *fakeNode) noreplyOpen() bool {
+func (n *fakeNode) NoreplyOpen() bool {
 	end := n.portEnds.Load()
 	return n.noreply.Load() && (end == nil || !passed(*end))
 }
 
-func never() bool { return false }
+func (n *fakeNode) MarkInput() func() bool {
+	return func() bool { return time.Now().Before(n.inputUntil) }
+}
 
-func noNotice() (by, heldUntil time.Time, noticed bool) { return by, heldUntil, false }
+func (n *fakeNode) OnlyNoreply()      { n.onlyNoreply.CompareAndSwap(nil, new(time.Now())) }
+func (n *fakeNode) View() *ring.View  { return n.w.view() }
+func (*fakeNode) SetDraining(bool)    {}
+func (*fakeNode) SetStopping(string)  {}
+func (*fakeNode) WasReady() bool      { return true }
+func (*fakeNode) Loading() bool       { return false }
+func (*fakeNode) MayHoldWrites() bool { return false }
+
+type fakeReplica struct{ failed *atomic.Bool }
+
+func (r fakeReplica) Voting() bool { return !r.failed.Load() }
+func (fakeReplica) Damaged() bool  { return false }
+
+// editedGossip changes each view.
+type editedGossip struct {
+	Gossip
+	edit func(*ring.View)
+}
+
+func (g editedGossip) View() *ring.View {
+	v := g.Gossip.View()
+	g.edit(v)
+	return v
+}
+
+type fakeCloud struct {
+	by, heldUntil time.Time
+	noticed       bool
+}
+
+func (c fakeCloud) Notice() (time.Time, time.Time, bool) { return c.by, c.heldUntil, c.noticed }
+
+// fakeSnapshots is the bucket of a world. The methods that it lacks must not be called.
+type fakeSnapshots struct {
+	Snapshots
+	w *world
+}
+
+func (fakeSnapshots) Probe(context.Context) error { return nil }
+func (fakeSnapshots) Leave(context.Context)       {}
+func (fakeSnapshots) Newest() time.Time           { return time.Date(1999, 1, 2, 3, 4, 5, 0, time.UTC) }
+
+func (fakeSnapshots) ReadBack(context.Context, string, func(int) time.Duration) (damaged bool) {
+	return false
+}
 
 // openGate is the Gate and the Meta of a node that never hibernates.
-type openGate struct{ Gate }
+type openGate struct {
+	Gate
+	frozen *atomic.Bool
+}
+
+func (g openGate) Freeze(context.Context, time.Duration) error {
+	g.frozen.Store(true)
+	return nil
+}
 
 func (openGate) Suspended() (number uint32, durable bool) { return 0, false }
 func (openGate) Meta(string) ([]byte, error)              { return nil, nil }
@@ -80,27 +135,16 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 		t.Fatal(err)
 	}
 	for _, id := range nodeIDs("abcdef")[:size] {
-		n := &fakeNode{signal: make(chan struct{})}
+		n := &fakeNode{w: w, signal: make(chan struct{})}
 		o := Options{
-			Self: id, View: w.view, SetDraining: func(bool) {}, Timeout: drainTimeout, RequestTimeout: time.Second,
-			SetStopping: func(string) {}, Notice: noNotice, Loading: never, Wall: time.Now,
-			MarkInput:   func() func() bool { return func() bool { return time.Now().Before(n.inputUntil) } },
-			OnlyNoreply: func() { n.onlyNoreply.CompareAndSwap(nil, new(time.Now())) },
-			NoreplyOpen: n.noreplyOpen, EndNoreply: n.endNoreply,
-			WasReady: func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
+			Self: id, Timeout: drainTimeout, RequestTimeout: time.Second,
+			Node: n, Gossip: n, Clients: n, Cloud: fakeCloud{},
+			Wall: time.Now, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
 		}
 		c := Cluster{
-			Damaged: never, Gate: openGate{}, Meta: openGate{},
-			Quorum: q, Table: w.table, Peers: func(id ring.NodeID) quorum.Replica { return w.node(id) },
-			Voting: func() bool { return !n.failed.Load() }, Topology: n,
-			Backup: &Backup{
-				Probe:  func(context.Context) error { return nil },
-				Freeze: func(context.Context, time.Duration) error { n.frozen.Store(true); return nil },
-				Final:  w.final, Leave: func(context.Context) {},
-				Newest: func() time.Time { return time.Date(1999, 1, 2, 3, 4, 5, 0, time.UTC) },
-
-				ReadBack: func(context.Context, string, func(int) time.Duration) (damaged bool) { return false },
-			},
+			Quorum: q, Table: w.table, Peers: func(id ring.NodeID) quorum.Replica { return w.node(id) }, Topology: n,
+			Replica: fakeReplica{&n.failed}, Gate: openGate{frozen: &n.frozen}, Meta: openGate{},
+			Snapshots: fakeSnapshots{w: w},
 		}
 		if tune != nil {
 			tune(&o, &c)
@@ -129,8 +173,8 @@ func (w *world) view() *ring.View {
 	return v
 }
 
-func (w *world) final(context.Context, string, func(int) time.Duration) error {
-	if w.bucketDown.Load() {
+func (s fakeSnapshots) Final(context.Context, string, func(int) time.Duration) error {
+	if s.w.bucketDown.Load() {
 		return errors.New("connection refused")
 	}
 	return nil

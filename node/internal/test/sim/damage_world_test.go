@@ -107,7 +107,7 @@ func (w *damageWorld) configure(cfg *Config) {
 	})
 	adjust(cfg, func(inc *incarnation, o *drain.Options) {
 		if w.handsOver {
-			o.View = inc.viewWithoutSuspicion
+			o.Gossip = unsuspecting{o.Gossip, inc}
 		}
 	})
 	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) {
@@ -393,3 +393,10 @@ func (g *generation) whole() error {
 	}
 	return err
 }
+
+type unsuspecting struct {
+	drain.Gossip
+	inc *incarnation
+}
+
+func (u unsuspecting) View() *ring.View { return u.inc.viewWithoutSuspicion() }

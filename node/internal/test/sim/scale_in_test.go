@@ -32,7 +32,7 @@ func (s scaleIn) play(seed uint64) error {
 	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
 		o.Timeout, o.Timing.Tick = 6*time.Second, 10*o.Timing.Tick
 		o.Timing.Settle = time.Second
-		o.Notice = func() (time.Time, time.Time, bool) { return time.Time{}, heldUntil, true }
+		o.Cloud = terminating{heldUntil}
 	})
 	adjust(&cfg, func(inc *incarnation, o *topology.Options) {
 		if unthrottled := o.Unthrottled; s.throttleSender {
@@ -85,3 +85,8 @@ func TestScaleInMutants(t *testing.T) {
 	catch(t, "throttled receiver", writeLost, scaleIn{throttleReceiver: true}.play)
 	catch(t, "any order", writeLost, scaleIn{}.play, "placement.Critical")
 }
+
+// terminating is a cloud that has announced a termination without a deadline.
+type terminating struct{ heldUntil time.Time }
+
+func (t terminating) Notice() (by, heldUntil time.Time, noticed bool) { return by, t.heldUntil, true }
