@@ -1,8 +1,5 @@
-// Package message defines what coordinators say to replicas and what replicas answer
-// (node/internal/replication/quorum/DESIGN.md, "The register"), as values and as bytes. It does no I/O.
-//
-// It is a room of its own, below quorum, replica and peer, because a consumer's interface
-// (quorum.Replica) can only be met by a sibling if both speak types from below.
+// Package message defines the requests that nodes send to each other and their replies, as values and as bytes. It does
+// no I/O. "The register" in the notes of package quorum explains the protocol.
 package message
 
 import (
@@ -14,83 +11,77 @@ import (
 	"kai/node/record"
 )
 
-// Kind of a request.
+// Kind is the type of a request. Its numbers are on the wire, so they never change. In the comments, Items is the
+// request's field, and a function in parentheses builds it.
 type Kind uint8
 
 const (
-	// Read asks for the accepted state of a key (Digest: for its ballot only).
+	// Read asks for the accepted state of Key. With Digest, it asks only for the ballot.
 	Read Kind = 1 + iota
 	// Prepare asks for a promise to accept nothing below Ballot.
 	Prepare
-	// Accept asks to accept Record (which carries Ballot), and to promise Next.
+	// Accept asks a replica to store Record, which carries its ballot, and to promise Next.
 	Accept
-	// Mutate asks a coordinator to run Op; it is how mutations are forwarded.
+	// Mutate forwards Op to the node that is to coordinate it.
 	Mutate
-	// Configure tells a replica that is behind the configuration of Partition.
+	// Configure gives a replica that is behind the current Configuration of Partition.
 	Configure
 	_ // retired
-	// ReadMany is a Read of several keys, whatever their partitions: see Items. The partition and epoch
-	// of the request itself mean nothing. With Digest, answers may have sums: see Answer. A Key is the ID of a sender
-	// that probes its contact; a node that has no link to that sender is Busy.
+	// ReadMany reads several keys of any partitions (AppendItem), and ignores Partition and Epoch. With Digest, an
+	// Answer may have the sum of the key's leaf. A Key is the ID of a sender that probes its contact with this node;
+	// the reply is Busy if there is no link to it.
 	ReadMany
-	// Transfer asks a replica for a page of Partition's records: those behind Key, from the first on if
-	// that is empty. Items of the reply is a page. With Items, a LeafSet, only records of those leaves are
-	// asked for, of whatever configuration. Ballot and Next may hold a Delta.
-	// With Digest, the page holds only the cluster's registers, and a replica answers even if it withholds the
-	// partition.
+	// Transfer asks for the page of Partition's records that follows Key, or for the first if Key is empty. If Items
+	// holds a LeafSet, it asks only for those leaves, whatever the configuration. Ballot and Next may hold a Delta.
+	// With Digest, it asks only for the cluster's registers, which a replica sends even if it withholds the partition.
 	Transfer
-	// Pulled asks a replica that is new in the joint configuration Epoch whether it has all that its
-	// old members held: OK, or Busy for not yet.
+	// Pulled asks a new member of the joint configuration Epoch whether it has copied all that the old members held.
+	// The reply is OK, or Busy until it has.
 	Pulled
-	// Configurations asks a node which configurations it knows that are newer than those of Items: the
-	// epochs of the partitions from Partition on, 4 bytes each. Items of the reply is what
-	// node/internal/cluster/placement makes of it.
+	// Configurations asks for the configurations that are newer than the sender's. Items holds the sender's epochs of
+	// the partitions from Partition on, in 4 bytes each. Package placement defines the reply.
 	Configurations
-	// Sums asks a replica for the sums of Partition's leaves: Items of the reply, 8 bytes each. With Items,
-	// 8 bytes, the root of the asker's own: the reply has none if the replica's root is the same. With Digest a replica
-	// that would have to look at its disk for them is Busy.
+	// Sums asks for the sums of Partition's leaves, in 8 bytes each. If Items holds the root of the sender's own sums
+	// and the replica's is the same, the reply has none. With Digest, a replica that would have to read its disk is
+	// Busy.
 	Sums
-	// Purge is about the dead records of Partition that Items lists, by AppendDead. With Digest it asks a
-	// replica to confirm them, under the purge fence Ballot; without, to forget those that all confirmed. Items
-	// of the reply: one byte each, 1 for yes.
+	// Purge lists tombstones and expired records of Partition (AppendDead). With Digest, the replica confirms them
+	// under the purge fence Ballot. Without, it removes them, because all members have confirmed. The reply has one
+	// byte for each, which is 1 for yes.
 	Purge
-	// PrepareAll is a Prepare at Ballot of all keys of Partition. Items of the reply are the sums of its leaves,
-	// as of then: see PromisedLeaf.
+	// PrepareAll is a Prepare at Ballot for all keys of Partition. The reply has the sums of its leaves at that moment;
+	// see PromisedLeaf.
 	PrepareAll
-	// Hints tells a node of keys whose newest state it has missed, by AppendItem, at most MaxItems, so that it
-	// reads them from the sender, whose id is Key. It is answered when it has: Items of the reply is an
-	// answer, without a record, for each; one that is not OK has not been taken over.
+	// Hints lists up to MaxItems keys whose newest state the receiver has missed (AppendItem). It reads them from the
+	// sender, whose ID is Key, and then replies with one Answer for each: OK if it has stored the state.
 	Hints
-	// Report asks a node how its transfers go: Items of the reply is what package node makes of it.
+	// Report asks for the progress of a node's transfers. The sending package defines the reply.
 	Report
 	_ // a frame of this type is a reply: TypeReply
-	// Digests asks a node in which groups of partitions it knows other epochs than the sender. Items, and
-	// those of the reply, are what node/internal/cluster/placement makes of them.
+	// Digests asks in which groups of partitions the receiver knows other epochs than the sender. Package placement
+	// defines Items and the reply.
 	Digests
-	// Gather asks a member of Partition to take over what the members of Configuration hold that it does not: OK when
-	// that is done, Busy until then.
+	// Gather asks a member of Partition to copy what the members of Configuration hold and it lacks. The reply is OK
+	// when that is done, and Busy until then.
 	Gather
-	// Changes is a request of continuous backup. Package node/internal/bucket/continuous defines its Items.
+	// Changes is a request of continuous backup. Package continuous defines Items.
 	Changes
-	// List asks a replica for the next page of Partition's client values behind Key. Items of the reply describes
-	// them, by AppendListed. Result.Value is the key to continue behind, or empty at the end of the partition.
+	// List asks for the page of Partition's client values that follows Key. The reply describes them (AppendListed).
+	// Its Result.Value is the Key for the next page, or empty at the end of the partition.
 	List
 	// Eras only exchanges eras with a member of Partition.
 	Eras
-	// History asks a replica's change index about Partition. Items are questions (AppendQuestion), and Items of the
-	// reply are the answers to the first of them, at least one (AppendChanges). With Digest, the replica may read its
-	// change log from the disk.
+	// History asks a replica's change index about Partition (AppendQuestion). The reply answers at least the first
+	// question (AppendChanges). With Digest, the replica may read its change log from the disk.
 	History
-	// Fetch asks a replica for the records of keys of Partition (AppendKey). Items of the reply are the records of the
-	// first keys, at least one (AppendFetched).
+	// Fetch asks for the records of some keys of Partition (AppendKey). The reply has at least the first
+	// (AppendFetched).
 	Fetch
-	// Query is an operator's question to a node. Key is its topic, and Items are JSON. See node/internal/cluster/query.
+	// Query is an operator's question. Key is its topic, and Items is JSON; see package query.
 	Query
-	// FlushState exchanges what two nodes know about flush_all. Package node/internal/frontend/keyspace defines its
-	// Items.
+	// FlushState exchanges what two nodes know about flush_all. Package keyspace defines Items.
 	FlushState
-	// Receipts asks for the notes that a replica has of proposals for Key. Package node/internal/replication/receipt
-	// defines its Items.
+	// Receipts asks for a replica's notes of the proposals for Key. Package receipt defines Items.
 	Receipts
 	// Release ends the hold on Key at Ballot without a write.
 	Release
@@ -100,9 +91,11 @@ const (
 	numKinds
 )
 
-var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "unknown", "read_many", "transfer", "pulled", "configurations",
-	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes", "list", "eras",
-	"history", "fetch", "query", "flush_state", "receipts", "release", "vote"}
+var kindNames = [numKinds]string{
+	"none", "read", "prepare", "accept", "mutate", "configure", "unknown", "read_many", "transfer", "pulled",
+	"configurations", "sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes",
+	"list", "eras", "history", "fetch", "query", "flush_state", "receipts", "release", "vote",
+}
 
 func (k Kind) String() string {
 	if k < numKinds {
@@ -111,16 +104,15 @@ func (k Kind) String() string {
 	return "unknown"
 }
 
-// TraceLen is the room for trace context: 16 bytes trace id, 8 span id, 1 flags.
+// TraceLen is the size of a trace context: a trace ID of 16 bytes, a span ID of 8, and a byte of flags.
 const TraceLen = 25
 
-// Sampled reports whether the context of a trace says that all nodes are to keep their part: the lowest bit of its flags.
+// Sampled reports whether a trace context asks every node to record its part of the request.
 func Sampled(trace *[TraceLen]byte) bool { return trace[TraceLen-1]&1 != 0 }
 
-// Request is one message to one node. Slices belong to the caller of Send and need to stay valid
-// until Send returns.
+// Request is one message to one node. Its slices belong to the caller of Send, and must stay valid until Send returns.
 //
-// The meaning of several fields depends on Kind, here and in Reply. Package node/internal/wire/field names each.
+// The meaning of several fields depends on Kind, here and in Reply. Package field has a name for each use.
 type Request struct {
 	Kind   Kind
 	Digest bool
@@ -129,11 +121,11 @@ type Request struct {
 	// Touch says that the Record of an Accept has the value of the state at Ballot. That value is not sent, and a
 	// replica without that state answers Nack.
 	Touch bool
-	// InMemory asks a Read to be answered before Send returns: as Busy, if that takes the disk. It is
-	// for the local replica, and not sent.
+	// InMemory asks the local replica to answer a Read before Send returns, with Busy if it would need the disk. It is
+	// not sent.
 	InMemory bool
-	// Unborn asks a Read, as every Prepare does, for the floor of the lineage of a key that is not there. It is for
-	// the local replica, and not sent.
+	// Unborn asks the local replica to answer a Read of an absent key as it would a Prepare: with the floor of the
+	// key's lineage. It is not sent.
 	Unborn bool
 	// Copied marks an Accept of another replica's record, which is taken whatever its era. It is for the local
 	// replica, and not sent.
@@ -141,7 +133,7 @@ type Request struct {
 	// Bulk says that the reply may be large, so that a link keeps the request away from small ones. It is not sent.
 	Bulk      bool
 	Partition ring.Partition
-	// Epoch of the configuration the sender goes by.
+	// Epoch is that of the sender's configuration of Partition.
 	Epoch uint32
 	// Era of the operation; see record.Flushed. A replica stores a later era than its own before it answers.
 	Era uint32
@@ -157,10 +149,10 @@ type Request struct {
 	Before Before
 	// Record is the encoded record of an Accept.
 	Record []byte
-	// Items of a ReadMany, by AppendItem. A Mutate may have a ticket here, and an Accept a note: see
-	// node/internal/replication/receipt.
+	// Items holds what the Kind describes. On a Mutate it may be a ticket, and on an Accept a note; see package
+	// receipt.
 	Items []byte
-	// Origins of a Mutate or an Accept ask for a Vote: see node/internal/replication/receipt.
+	// Origins names the nodes that want a Vote for a Mutate or an Accept; see package receipt.
 	Origins []byte
 	// Arrival says when a write reached Kai: on a Mutate its own, and on an Accept the one that last replaced or deleted
 	// the value. A Prepare with any Arrival asks for Reply.Replaced.
@@ -172,7 +164,7 @@ type Request struct {
 	// Timeout is how long the sender waits, from Send on; on the wire in whole milliseconds.
 	Timeout time.Duration
 	Trace   [TraceLen]byte
-	// Came is when a link read the request, or this node's coordinator made it, by clock.Now; 0: unknown. It is not sent.
+	// Came is when a link read the request or the local coordinator made it, by clock.Now, or 0. It is not sent.
 	Came time.Duration
 }
 
@@ -186,41 +178,45 @@ type Before struct {
 	Sum uint64
 }
 
-// Status of a reply: a closed set.
+// Status is the outcome of a request.
 type Status uint8
 
 const (
-	// OK: done; Ballot is the accepted ballot of the key (Read, Prepare), Record its state.
+	// OK means that the request was carried out. After a Read or Prepare, Ballot and Record are the key's accepted
+	// state.
 	OK Status = 1 + iota
-	// Nack: a higher ballot was promised or accepted; Ballot is that ballot.
+	// Nack means that the replica has promised or accepted a higher ballot, which is in Ballot.
 	Nack
-	// ClockReject: the ballot is too far ahead of the replica's clock, or a Mutate's ticket is of a time for which the
-	// coordinator cannot answer.
+	// ClockReject means that the ballot is too far ahead of the replica's clock, or that a Mutate's ticket is from a
+	// time for which the coordinator cannot answer.
 	ClockReject
-	// WrongEpoch: the replica goes by Configuration. If that is older than the sender's, the
-	// sender may Configure the replica and try again.
+	// WrongEpoch means that the replica uses another configuration, which is in the reply. If that is the older one,
+	// the sender may send Configure and try again.
 	WrongEpoch
-	// NotReplica: the node is no replica of the partition.
+	// NotReplica means that the node is not a member of the partition.
 	NotReplica
-	// Corrupt: the stored state failed its checksum.
+	// Corrupt means that the stored state has failed its checksum.
 	Corrupt
-	// NotVoting: the node refuses to take part (amnesia, failed disk, shutting down).
+	// NotVoting means that the node takes part in no quorum: it has lost data, its disk has failed, or it is stopping.
 	NotVoting
-	// Busy: a bounded queue is full, or, with Items as NoRoom says, the disk; nothing was done.
+	// Busy means that nothing was done, because a queue is full, or the disk is; see Reply.NoRoom.
 	Busy
-	// Unreachable: the request was not sent; nothing was done. Made by the sender's side.
+	// Unreachable means that the request was not sent. The sender's side produces it.
 	Unreachable
-	// TimedOut: no answer in time, or the connection broke after sending; anything may have been
-	// done. Made by the sender's side.
+	// TimedOut means that no answer came in time, or that the connection broke after the request was sent. It may have
+	// been carried out. The sender's side produces it.
 	TimedOut
-	// Invalid: the node could not understand the request.
+	// Invalid means that the node could not understand the request.
 	Invalid
-	// Unsupported: the node does not know the topic of a Query; nothing was done.
+	// Unsupported means that the node does not know the topic of a Query, and has done nothing.
 	Unsupported
 	numStatus
 )
 
-var statusNames = [numStatus]string{"none", "ok", "nack", "clock_reject", "wrong_epoch", "not_replica", "corrupt", "not_voting", "busy", "unreachable", "timed_out", "invalid", "unsupported"}
+var statusNames = [numStatus]string{
+	"none", "ok", "nack", "clock_reject", "wrong_epoch", "not_replica", "corrupt", "not_voting", "busy", "unreachable",
+	"timed_out", "invalid", "unsupported",
+}
 
 func (s Status) String() string {
 	if s < numStatus {
@@ -238,7 +234,7 @@ func (s Status) Refused() bool {
 	return false
 }
 
-// NoRoom reports whether a replica refused a write because its disk is full: asking again soon is no use.
+// NoRoom reports whether a replica has refused a write because its disk is full, so that a quick retry is useless.
 func (r *Reply) NoRoom() bool { return r.Status == Busy && len(r.Items) == 1 && r.Items[0] == noRoom }
 
 // SayNoRoom makes r that refusal.
@@ -246,8 +242,8 @@ func (r *Reply) SayNoRoom() { r.Status, r.Record, r.Items = Busy, nil, []byte{no
 
 const noRoom = 1
 
-// Reply is the answer to one Request. Its slices are valid only until Done returns, and belong to
-// whoever answered: nobody else writes to them.
+// Reply is the answer to one Request. Its slices belong to the answering side. They must not be changed, and are valid
+// only until Done returns.
 type Reply struct {
 	Status Status
 	// Held tells the holder of a key that its hold lasted until this Accept or Release.
@@ -269,7 +265,7 @@ type Reply struct {
 	Result record.Result
 	// Timing is the replica's own account of the request, for traces.
 	Timing Timing
-	// Came is when a link read the reply, or this node's replica had it, by clock.Now; 0: unknown, so just now. It is not sent.
+	// Came is when a link read the reply or the local replica produced it, by clock.Now. 0 means now. It is not sent.
 	Came time.Duration
 }
 
@@ -279,29 +275,29 @@ type Timing struct {
 	Store uint32 // in the store, commit included
 }
 
-// Call is a request, or its answer. Whoever it is sent to has it until Send returns, no longer, and
-// answers by whatever Call it has at hand: so a sender can use one again at once, for the next member
-// even, and nothing of it waits in memory, getting cold, while its request is under way.
+// Call carries a request to Send, and a reply to Done. The receiver may use it only until Send returns, and may answer
+// with another Call. A sender can therefore reuse one Call for all members, and no memory is tied up while a request is
+// under way.
 type Call struct {
 	Request
 	Reply
-	// Completion is told the answer.
+	// Completion receives the reply.
 	Completion Completion
-	// Index is the sender's to use; the answer has it, too.
+	// Index is for the sender's use, and comes back with the reply.
 	Index int
-	// Room is the sender's memory for a replica of this process that answers before Send returns: it
-	// appends to Room[:0] what it answers with, and leaves it here when it has grown. It is apart from
-	// Reply, whose slices may be a link's: a Call that is used again must not take those for its own.
+	// Room is a buffer of the sender. A local replica that answers before Send returns builds its reply in it, and
+	// stores it here again if it has grown. Reply's own slices cannot serve for that, because they may belong to a
+	// link.
 	Room []byte
 }
 
-// Keep returns a call for whoever answers c only after Send has returned: a copy, with memory of its
-// own, but for the lists of a Configuration, which nobody changes. It takes Room along, which Reply's
-// slices may be in.
+// Keep returns a copy of c for a receiver that answers after Send has returned. The copy owns its slices, except those
+// of a Configuration, which never change. It takes over Room, because Reply's slices may point into that.
 func (c *Call) Keep() *Call {
 	k := *c
 	c.Room = nil
-	k.Key, k.Request.Record, k.Request.Items = slices.Clone(c.Key), slices.Clone(c.Request.Record), slices.Clone(c.Request.Items)
+	k.Key = slices.Clone(c.Key)
+	k.Request.Record, k.Request.Items = slices.Clone(c.Request.Record), slices.Clone(c.Request.Items)
 	k.Op.Key, k.Op.Value = k.Key, slices.Clone(c.Op.Value)
 	k.Origins = slices.Clone(c.Origins)
 	return &k
@@ -309,8 +305,7 @@ func (c *Call) Keep() *Call {
 
 // Completion hears of answered calls.
 type Completion interface {
-	// Done is called exactly once per Send, on any goroutine, perhaps before Send returns, with a Call
-	// whose Reply and Index count; its request need not be the one that was sent. It must not block,
-	// and must copy what it keeps: the Call and its slices are good until Done returns.
+	// Done is called exactly once for each Send, on any goroutine, and perhaps before Send returns. Only the Call's
+	// Reply and Index are meaningful. Done must not block, and must copy whatever it keeps.
 	Done(*Call)
 }
