@@ -42,14 +42,17 @@ func (r *rollout) awaitRoom(through int) error {
 	return r.serves(through)
 }
 
-// replace starts a node, and then drains and stops an old one.
+// replace starts a node, and drains and stops an old one. The drain begins at once. Otherwise the planner may give the
+// successor the place of another full node, and since these disks stay full, nobody could take the old node's.
 func (r *rollout) replace(old, successor int) error {
 	r.join(successor)
+	if !r.until(settleWithin, func() bool { return r.nodes[old].current().Drain.SetDrain(true, false) == nil }) {
+		return errors.New(movesBlocked)
+	}
 	if err := r.ready(successor, settleWithin); err != nil {
 		return err
 	}
-	draining := func() bool { return r.nodes[old].current().Drain.SetDrain(true, false) == nil }
-	if !r.until(settleWithin, draining) || !r.until(settleWithin, func() bool { return r.held(old) == 0 }) {
+	if !r.until(settleWithin, func() bool { return r.held(old) == 0 }) {
 		return errors.New(movesBlocked)
 	}
 	return r.terminate(old).Err
