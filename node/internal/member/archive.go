@@ -21,7 +21,7 @@ func BucketOptions(c config.Config) archive.BucketOptions {
 
 func (m *Member) wireArchiver(d *DataPath) {
 	cfg, served := m.cfg, d.Replica.Counters()
-	pacer := archive.NewPacer(cfg.LatencyBudget, d.Coordinator.Tail(), func() uint64 {
+	pacer := archive.NewPacer(cfg.LatencyBudget, d.Coordinator.GetP99(), func() uint64 {
 		return served.Reads.Load() + served.Prepares.Load() + served.Accepts.Load()
 	})
 	d.Archiver = archive.New(tuned(m, archive.Options{

@@ -35,7 +35,7 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 		return err
 	}
 	f, objectBytes := d.Founding, min(continuous.ObjectBytes, m.background().LogObject)
-	pacer := continuous.NewPacer(m.cfg.LatencyBudget, d.Coordinator.Tail())
+	pacer := continuous.NewPacer(m.cfg.LatencyBudget, d.Coordinator.GetP99())
 	giveWay := func(ctx context.Context, bytes int) {
 		if d.Archiver.Yields() {
 			pacer.Spend(ctx, bytes)

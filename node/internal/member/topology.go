@@ -12,7 +12,7 @@ import (
 )
 
 func (m *Member) wireTopology(d *DataPath) {
-	pacing := topology.Pacing(int64(m.cfg.TransferRate), m.cfg.LatencyBudget, d.Coordinator.Tail())
+	pacing := topology.Pacing(int64(m.cfg.TransferRate), m.cfg.LatencyBudget, d.Coordinator.GetP99())
 	pacer := placement.NewPacer(tuned(m, pacing))
 	o := topology.Options{
 		Self: m.self, Founding: d.Founding, Table: d.Table, Replica: d.Replica, Coordinator: d.Coordinator,

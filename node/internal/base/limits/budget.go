@@ -127,7 +127,7 @@ type BackgroundShares struct {
 	Journal, LogObject int64
 }
 
-// logObjectCopies counts the records being read, the object, its sealed frames and the upload.
+// logObjectCopies counts the records being read, the object, its encrypted frames and the upload.
 const logObjectCopies = 4
 
 // DivideBackground divides Background. Continuous backup, if it is on, takes half.

@@ -82,9 +82,9 @@ type Node struct {
 	Zone string
 }
 
-// GenerationShift is where the generation of a partition stands in an epoch; see Generation.
-const GenerationShift = 24
+// RecoveryShift is the position of the recovery number in an epoch; see Recoveries.
+const RecoveryShift = 24
 
-// Generation is how often a partition at that epoch was given a configuration that its members did not
-// decide (recovery), because too many of them were gone for good.
-func Generation(epoch uint32) uint32 { return epoch >> GenerationShift }
+// Recoveries returns an epoch's recovery number: how often its partition has been given a configuration without the
+// agreement of its members. Messages and the HTTP API call that the partition's generation.
+func Recoveries(epoch uint32) uint32 { return epoch >> RecoveryShift }

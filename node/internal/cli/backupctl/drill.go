@@ -36,7 +36,7 @@ type DrillOptions struct {
 type DrillResult struct {
 	Snapshot string    `json:"snapshot"`
 	Cut      time.Time `json:"cut"`
-	Tally
+	RecordCounts
 	Fetched        int64   `json:"fetched"` // bytes read for the restore
 	Bytes          int64   `json:"bytes"`
 	RestoreSeconds float64 `json:"restore_seconds"`
@@ -123,7 +123,7 @@ func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endp
 		return DrillResult{}, err
 	}
 	result := DrillResult{
-		Snapshot: m.Snapshot, Cut: m.Cut, Tally: restored.Tally, Fetched: restored.Fetched, Log: restored.Log,
+		Snapshot: m.Snapshot, Cut: m.Cut, RecordCounts: restored.RecordCounts, Fetched: restored.Fetched, Log: restored.Log,
 		Bytes: restored.bytes, RestoreSeconds: time.Since(began).Seconds(),
 	}
 	began = time.Now()

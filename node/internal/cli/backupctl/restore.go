@@ -12,8 +12,8 @@ import (
 	"kai/node/internal/bucket/archive"
 )
 
-// Tally accounts for the selected records. After a successful restore, Records = Restored + Newer + Expired.
-type Tally struct {
+// RecordCounts accounts for the selected records. After a successful restore, Records = Restored + Newer + Expired.
+type RecordCounts struct {
 	Records int64 `json:"records"`
 	console.Restoration
 	// Expired and Tombstones are the two parts of Dead.
@@ -24,7 +24,7 @@ type Tally struct {
 // RestoreResult is what Restore did, or would do in a dry run.
 type RestoreResult struct {
 	Snapshot string `json:"snapshot"`
-	Tally
+	RecordCounts
 	DryRun     bool     `json:"dry_run"`
 	Partitions int      `json:"partitions"` // read in full
 	Fetched    int64    `json:"fetched"`    // bytes

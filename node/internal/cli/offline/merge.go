@@ -278,7 +278,7 @@ func (m *merge) readValue(holders []*source, r *record.Record) bool {
 // noteGivenUp names the copies that a recovery has done without. Unlike a move, it may have lost their last writes.
 func (m *merge) noteGivenUp() {
 	for _, s := range m.sources {
-		if m.conf.Has(s.dir.node) || ring.Generation(s.epoch) == ring.Generation(m.conf.Epoch) {
+		if m.conf.Has(s.dir.node) || ring.Recoveries(s.epoch) == ring.Recoveries(m.conf.Epoch) {
 			continue
 		}
 		if s.dir.Scan(m.p).Key() != nil {

@@ -39,11 +39,11 @@ type baseline struct {
 	samples []time.Duration
 	period  time.Time // the last multiple of probeEvery
 	probe   time.Time // when the current probe began, or zero
-	recent  tally
+	recent  measurements
 }
 
-// tally counts the measurements outside probes.
-type tally struct {
+// measurements counts the measurements outside probes.
+type measurements struct {
 	since                       time.Time
 	all, overBudget, overTarget int
 }
@@ -63,7 +63,7 @@ func (b *baseline) probing() bool { return !b.probe.IsZero() }
 // observeIdle takes a measurement while there is no work. Other pacers may be holding the latency near the budget, so
 // it counts only if nearly all measurements exceed the budget.
 func (b *baseline) observeIdle(m measurement) {
-	b.probe, b.period, b.recent = time.Time{}, m.to.Add(b.skew).Truncate(probeEvery), tally{since: m.to}
+	b.probe, b.period, b.recent = time.Time{}, m.to.Add(b.skew).Truncate(probeEvery), measurements{since: m.to}
 	if !m.ok {
 		return
 	}
@@ -107,7 +107,7 @@ func (b *baseline) observeWork(m measurement) {
 		b.tolerated, b.limit = 0, 0
 	}
 	if enough {
-		*r = tally{since: m.to}
+		*r = measurements{since: m.to}
 	}
 }
 

@@ -85,7 +85,7 @@ func NewPacer(o PacerOptions) *Pacer {
 	p := &Pacer{o: o, rate: min(unknownRate, most), busy: now, ceiling: &Pacer{rate: most}, chargedSince: now}
 	if o.Budget > 0 {
 		p.rate, p.early, p.silent = min(budgetStart, most), true, unknownAfter
-		p.baseline = baseline{budget: o.Budget, recent: tally{since: now}}
+		p.baseline = baseline{budget: o.Budget, recent: measurements{since: now}}
 	}
 	return p
 }

@@ -55,7 +55,7 @@ func (m *Mover) noteLoaded(p ring.Partition, loaded preloaded) {
 // once one member has adopted c, every record that they have purged, or will purge before c ends, is dead or absent in
 // the newest complete snapshot.
 //
-// Second, records of an earlier generation are skipped. A recovery may have lost them, and reads in the new generation
+// Second, records from before a recovery are skipped. It may have lost them, and reads after it
 // may already have reported them as missing.
 func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configuration) (delta message.Delta, whole bool) {
 	if slices.Contains(c.Members, m.o.Self) {
@@ -115,7 +115,7 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 			return nil
 		}
 		epoch := record.PeekBallot(enc).Epoch
-		if epoch > c.Epoch || Generation(epoch) != Generation(c.Epoch) {
+		if epoch > c.Epoch || ring.Recoveries(epoch) != ring.Recoveries(c.Epoch) {
 			return nil
 		}
 		var ok bool

@@ -13,21 +13,18 @@ import (
 	"kai/node/internal/wire/message"
 )
 
-// A recovered partition goes on at an epoch of a new generation: 8 bits generation, 16 bits slot of the node that
-// recovered it, 8 bits for what is decided then. So generations order epochs first, two nodes that recover the same
-// partition at once never make the same epoch, and the later epochs of one do not meet the other's before 256 of them.
+// A recovery gives a partition an epoch of three parts: 8 bits for the recovery number, 16 for the slot of the node
+// that recovered it, and 8 for the changes that follow. A later recovery therefore outranks every earlier epoch. Two
+// nodes that recover a partition at once never use the same epoch within their next 256 changes.
 const (
-	generationShift = ring.GenerationShift
-	slotShift       = 8
+	recoveryShift = ring.RecoveryShift
+	slotShift     = 8
 )
 
-// Generation is how often a partition at that epoch was recovered.
-func Generation(epoch uint32) uint32 { return ring.Generation(epoch) }
-
-// RecoveredEpoch is the first epoch of the next generation, as the node with that slot makes it; false: there is none.
+// RecoveredEpoch returns the epoch with which the node of that slot recovers a partition, or false if none is left.
 func RecoveredEpoch(epoch uint32, slot uint16) (next uint32, ok bool) {
-	generation := Generation(epoch) + 1
-	return generation<<generationShift | uint32(slot)<<slotShift, generation < 1<<(32-generationShift)
+	number := ring.Recoveries(epoch) + 1
+	return number<<recoveryShift | uint32(slot)<<slotShift, number < 1<<(32-recoveryShift)
 }
 
 // Loss is a partition that cannot make a quorum any more, whoever comes back of those that may.
@@ -62,7 +59,7 @@ func Lost(c ring.Configuration, q ring.Quorum, gone, alive func(ring.NodeID) boo
 // ErrNotRecovered says that a partition is as it was.
 var ErrNotRecovered = errors.New("placement: not recovered")
 
-// Recover gives p, which is lost at configuration c, a configuration of a new generation, without being asked by anybody's
+// Recover gives p, which is lost at configuration c, a configuration with the next recovery number, without being asked by anybody's
 // quorum: its members are next, and what any of survivors holds is at each of them that is one of them. The caller
 // answers for it that nobody of the others comes back meanwhile (DESIGN.md, "Recovery"). It returns the configuration once this
 // node has adopted it, durably, and has told everybody; errors wrap ErrNotRecovered, but those of ctx, after which nobody knows.

@@ -53,20 +53,20 @@ func TestLost(t *testing.T) {
 
 func TestRecoveredEpochs(t *testing.T) {
 	first, ok := RecoveredEpoch(57, 3)
-	if !ok || Generation(first) != 1 || Generation(57) != 0 {
+	if !ok || ring.Recoveries(first) != 1 || ring.Recoveries(57) != 0 {
 		t.Fatal(first, ok)
 	}
-	if rival, _ := RecoveredEpoch(99, 4); rival <= first+200 || Generation(rival) != 1 {
+	if rival, _ := RecoveredEpoch(99, 4); rival <= first+200 || ring.Recoveries(rival) != 1 {
 		t.Errorf("%d and its rival %d", first, rival)
 	}
-	if again, ok := RecoveredEpoch(first+40, 0); !ok || Generation(again) != 2 || again <= first {
+	if again, ok := RecoveredEpoch(first+40, 0); !ok || ring.Recoveries(again) != 2 || again <= first {
 		t.Error(again, ok)
 	}
-	last := uint32(255) << generationShift
+	last := uint32(255) << recoveryShift
 	if _, ok := RecoveredEpoch(last, 65534); ok {
 		t.Error("a generation beyond the last")
 	}
-	if highest, ok := RecoveredEpoch(last-1, 65534); !ok || Generation(highest) != 255 {
+	if highest, ok := RecoveredEpoch(last-1, 65534); !ok || ring.Recoveries(highest) != 255 {
 		t.Error(highest, ok)
 	}
 }

@@ -89,7 +89,7 @@ func (t Operated) damagedRow(node ring.NodeID, p ring.Partition) console.LostPar
 	alive, gone := t.liveness()
 	c := t.o.Table.Configuration(p)
 	row := console.LostPartition{
-		Partition: int(p), Epoch: c.Epoch, Generation: int(ring.Generation(c.Epoch)),
+		Partition: int(p), Epoch: c.Epoch, Generation: int(ring.Recoveries(c.Epoch)),
 		Members: idStrings(c.Members), Next: idStrings(c.Next), New: idStrings(c.Members),
 		Damaged: true, DamagedOn: string(node), RestoreCommand: t.RestoreCommand(p),
 		Loss: "the records that this node's disk has lost and no reachable replica has",

@@ -69,7 +69,7 @@ func (l *lostPartition) atRisk() string {
 
 func (l *lostPartition) row() console.LostPartition {
 	return console.LostPartition{
-		Partition: int(l.p), Epoch: l.c.Epoch, Generation: int(placement.Generation(l.c.Epoch)),
+		Partition: int(l.p), Epoch: l.c.Epoch, Generation: int(ring.Recoveries(l.c.Epoch)),
 		Members: idStrings(l.c.Members), Next: idStrings(l.c.Next), New: idStrings(l.next),
 		Survivors: idStrings(l.loss.Survivors), Gone: idStrings(l.loss.Gone), Awaited: idStrings(l.loss.Awaited),
 		Loss: l.atRisk(), Refused: l.refusal(),
@@ -239,7 +239,7 @@ func (t *Topology) checkCanRecover() error {
 	return nil
 }
 
-// Recover starts a new generation of each lost partition on its survivors. On a node that does not vote because of an
+// Recover restarts each lost partition on its survivors. On a node that does not vote because of an
 // unclean shutdown, it only restores the vote for the next start.
 func (t *Topology) Recover(ctx context.Context) (console.Recovery, error) {
 	if err := t.recovering.Acquire(ctx, 1); err != nil {
@@ -290,7 +290,7 @@ func (t *Topology) recoverPartition(ctx context.Context, slot uint16, l lostPart
 		row.Refused = err.Error()
 		return row
 	}
-	row.Recovered, row.Epoch, row.Generation = true, c.Epoch, int(placement.Generation(c.Epoch))
+	row.Recovered, row.Epoch, row.Generation = true, c.Epoch, int(ring.Recoveries(c.Epoch))
 	t.o.Logger.Warn("partition recovered in a new generation; data held only by the missing nodes is lost",
 		"partition", l.p, "generation", row.Generation, "epoch", c.Epoch, "members", c.Members,
 		"survivors", len(l.loss.Survivors), "gone", l.loss.Gone, "loss", row.Loss)

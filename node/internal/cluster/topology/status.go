@@ -135,10 +135,10 @@ func (t *Topology) knownNodes(held map[ring.NodeID]int) []ring.NodeInfo {
 	return nodes
 }
 
-// recoveries counts the recovered partitions and finds their highest generation.
+// recoveries counts the recovered partitions and finds their highest recovery number.
 func recoveries(current []ring.Configuration) (r console.Recoveries) {
 	for _, c := range current {
-		if g := int(placement.Generation(c.Epoch)); g > 0 {
+		if g := int(ring.Recoveries(c.Epoch)); g > 0 {
 			r.Partitions++
 			r.Generation = max(r.Generation, g)
 		}

@@ -49,10 +49,10 @@ type Controller struct {
 	opts                   Options
 	writes, reads, replies window
 	stopped                chan struct{} // closed when requests may wait no longer
-	tallies                [numCauses]tally
+	waits                  [numCauses]waitCounters
 }
 
-type tally struct {
+type waitCounters struct {
 	waiting         atomic.Int64
 	waited, refused atomic.Int64 // nanoseconds, operations
 }
@@ -77,7 +77,7 @@ func (c *Controller) Run(ctx context.Context) error {
 }
 
 // Starved reports that gets are waiting for other connections' replies to be written.
-func (c *Controller) Starved() bool { return c.tallies[causeReplies].waiting.Load() > 0 }
+func (c *Controller) Starved() bool { return c.waits[causeReplies].waiting.Load() > 0 }
 
 // Stats describes one thing that requests wait for.
 type Stats struct {
@@ -96,7 +96,7 @@ type Stats struct {
 func (c *Controller) Stats() []Stats {
 	all := make([]Stats, numCauses)
 	for k := range numCauses {
-		t := &c.tallies[k]
+		t := &c.waits[k]
 		all[k] = Stats{
 			Cause: causeNames[k], Waiting: t.waiting.Load(), Waited: time.Duration(t.waited.Load()),
 			Refused: t.refused.Load(),
@@ -116,7 +116,7 @@ func (c *Controller) window(k cause) *window {
 // wait blocks until ready is closed or the pause is over. It reports false if the request is to be refused instead.
 // Either channel may be nil.
 func (c *Controller) wait(k cause, ready <-chan struct{}, pause <-chan time.Time, deadline time.Time) bool {
-	t, began := &c.tallies[k], time.Now()
+	t, began := &c.waits[k], time.Now()
 	t.waiting.Add(1)
 	timeout := time.NewTimer(deadline.Sub(began))
 	defer func() {

@@ -167,7 +167,7 @@ func (s *admitted) pressure(k cause, ops []record.Op) quorum.Pressure {
 
 // refuse answers a group that was never executed, and returns how long it waited.
 func (s *admitted) refuse(k cause, results []record.Result, arrived time.Time) time.Duration {
-	s.c.tallies[k].refused.Add(int64(len(results)))
+	s.c.waits[k].refused.Add(int64(len(results)))
 	session.Refuse(results, record.Overloaded)
 	return time.Since(arrived)
 }

@@ -21,7 +21,7 @@ const (
 	// LargeBytes is the size from which every value is considered. Smaller ones are considered only if sampled.
 	LargeBytes = 4 << 10
 	// LargeWindow is how long a large key stays listed after its last use.
-	LargeWindow = generations * generationTime
+	LargeWindow = periods * periodTime
 
 	// The stride is the mean number of requests per sample. It adapts to keep the samples per tick below maxSamples.
 	minStride  = 16

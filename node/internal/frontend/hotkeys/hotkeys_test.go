@@ -113,7 +113,7 @@ func TestARareLargeValueIsNeverMissed(t *testing.T) {
 			t.Errorf("the largest keys are %v", got)
 		}
 		c.set("smaller, but later", LargeBytes)
-		if got := c.largest(2 * generationKeys); got["smaller, but later"] != LargeBytes {
+		if got := c.largest(2 * periodKeys); got["smaller, but later"] != LargeBytes {
 			t.Error("values of an earlier minute kept a key out")
 		}
 	})

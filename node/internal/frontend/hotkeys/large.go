@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	generations    = 15
-	generationTime = time.Minute
-	generationKeys = 100
+	periods    = 15
+	periodTime = time.Minute
+	periodKeys = 100
 )
 
 // Large is the size of a key's value when it was last seen.
@@ -35,24 +35,24 @@ func Largest(entries []Large, limit int) []Large {
 	return merged[:min(len(merged), limit)]
 }
 
-// largeTable holds the largest keys of each recent generation. A key competes only with those of its own generation,
+// largeTable holds the largest keys of each recent period. A key competes only with those of its own period,
 // so values that have been deleted since cannot keep it out for long.
 type largeTable struct {
-	ring    [generations]generation
+	ring    [periods]period
 	current int
-	began   time.Time // of the current generation
+	began   time.Time // of the current period
 }
 
-// generation has one slot for each key. A free slot has size 0.
-type generation struct {
+// period has one slot for each key. A free slot has size 0.
+type period struct {
 	smallest int // the slot that is replaced next
-	sizes    [generationKeys]int
-	hashes   [generationKeys]uint64
-	seen     [generationKeys]time.Time
-	keys     [generationKeys]slotKey
+	sizes    [periodKeys]int
+	hashes   [periodKeys]uint64
+	seen     [periodKeys]time.Time
+	keys     [periodKeys]slotKey
 }
 
-// floor is the smallest size that the current generation admits.
+// floor is the smallest size that the current period admits.
 func (t *largeTable) floor() int {
 	g := &t.ring[t.current]
 	return g.sizes[g.smallest] + 1
@@ -74,17 +74,17 @@ func (t *largeTable) add(key []byte, size int) {
 	}
 }
 
-func (g *generation) resize(at, size int) {
+func (g *period) resize(at, size int) {
 	g.sizes[at] = size
 	g.smallest = slices.Index(g.sizes[:], slices.Min(g.sizes[:]))
 }
 
 func (t *largeTable) rotate(now time.Time) {
-	passed := now.Sub(t.began) / generationTime
-	t.began = t.began.Add(passed * generationTime)
-	for range min(passed, generations) {
-		t.current = (t.current + 1) % generations
-		t.ring[t.current] = generation{}
+	passed := now.Sub(t.began) / periodTime
+	t.began = t.began.Add(passed * periodTime)
+	for range min(passed, periods) {
+		t.current = (t.current + 1) % periods
+		t.ring[t.current] = period{}
 	}
 }
 

@@ -110,9 +110,9 @@ func (s *Server) total(k counter) (sum uint64) {
 	return sum
 }
 
-// tally counts one operation by its outcome, with memcached's names (protocol.txt, "General-purpose
+// countOutcome counts one operation by its outcome, with memcached's names (protocol.txt, "General-purpose
 // statistics").
-func (c *conn) tally(kind record.OpKind, status record.Status) {
+func (c *conn) countOutcome(kind record.OpKind, status record.Status) {
 	n := &c.counts
 	switch status {
 	case record.Unavailable:

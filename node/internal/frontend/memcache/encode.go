@@ -55,7 +55,7 @@ func (c *conn) encode(entries []entry, ops []record.Op, results []record.Result)
 	values, size := 0, 0
 	for i := range entries {
 		e, op, res := &entries[i], &ops[i], &results[i]
-		c.tally(op.Kind, res.Status)
+		c.countOutcome(op.Kind, res.Status)
 		if e.failsWith(res) && c.closesOnError() || e.cutOff && e.form == formBinary {
 			return c.closeAtResult(res)
 		}

@@ -241,7 +241,7 @@ func (c *conn) beforeWrite(bytes int) {
 	held := c.workBytes() + c.reserved
 	if layer := c.socket.tls; layer != nil {
 		if held += 2 * maxRecord; !m.short(0) {
-			held += sealedBytes
+			held += ciphertextBytes
 		}
 		layer.recordByRecord = m.short(0)
 	}

@@ -47,7 +47,7 @@ type guard struct {
 	admitWithin time.Duration
 	strangers   list.List // of *conn, oldest first; guarded by Server.mu
 	slowLogins  sync.Once // see reportSlowLogin
-	census      [numTransports][2]tally
+	census      [numTransports][2]connectionCount
 
 	skippedLogins rate.Sometimes // limits the warning of enterCensus
 }
@@ -64,8 +64,8 @@ const (
 
 var transportNames = [numTransports]string{"plaintext", "tls", "mtls"}
 
-// tally counts the connections of one transport with or without a password.
-type tally struct{ open, total atomic.Int64 }
+// connectionCount counts the connections of one transport with or without a password.
+type connectionCount struct{ open, total atomic.Int64 }
 
 // Census emits the open connections and all connections so far for each transport (plaintext, tls, mtls) and kind of
 // authentication (none, password). A connection counts from its first admitted request, so health checks do not.
@@ -102,7 +102,7 @@ type access struct {
 	refusals  int  // before authentication
 	login     users.Login
 	table     *users.Table // that login belongs to
-	counted   *tally
+	counted   *connectionCount
 	requests  uint64 // that the user's account lacks
 	limitState
 }
@@ -217,8 +217,8 @@ const fixSocketLogin = "libmemcached (PHP memcached, pylibmc) sends no login on 
 // cannotLogIn reports whether the client may be libmemcached on a Unix socket, which skips its SASL login there.
 func (c *conn) cannotLogIn() bool { return c.protocol == protocolBinary && c.socket.isUnix() }
 
-// countAs moves the connection to another tally, which may be nil.
-func (a *access) countAs(to *tally) {
+// countAs moves the connection to another count, which may be nil.
+func (a *access) countAs(to *connectionCount) {
 	if to == a.counted {
 		return
 	}

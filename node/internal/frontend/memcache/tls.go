@@ -23,8 +23,8 @@ const (
 	recordHeader = 5
 	// maxRecord is the most plaintext that one TLS record holds.
 	maxRecord = 16 << 10
-	// sealedBytes is the ciphertext that is collected for one write: a full reply buffer fits.
-	sealedBytes = 2 * flushAt
+	// ciphertextBytes is the ciphertext that is collected for one write: a full reply buffer fits.
+	ciphertextBytes = 2 * flushAt
 
 	lineTLSRequired = "CLIENT_ERROR TLS required: turn on TLS in the client\r\n"
 	lineTLSOff      = "CLIENT_ERROR TLS is off unless KAI_TLS_CERT_FILE is set\r\n"
@@ -122,7 +122,7 @@ type tlsLayer struct {
 	hasAhead  bool  // see ended
 	err       error // follows the bytes that were received
 
-	sealed *[]byte // collects the records of one send; nil outside it
+	ciphertext *[]byte // collects the records of one send; nil outside it
 	// recordByRecord saves that buffer while memory is short.
 	recordByRecord bool
 }
@@ -192,7 +192,7 @@ func (l *tlsLayer) ended() bool {
 	return !l.hasAhead && l.err != nil
 }
 
-var sealedPool = sync.Pool{New: func() any { return new(make([]byte, 0, sealedBytes)) }}
+var ciphertextPool = sync.Pool{New: func() any { return new(make([]byte, 0, ciphertextBytes)) }}
 
 // send encrypts and writes replies and a value behind them. crypto/tls would make a system call for each record.
 func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
@@ -200,7 +200,7 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 		return l.tls.Write(replies)
 	}
 	if !l.recordByRecord {
-		l.sealed = sealedPool.Get().(*[]byte)
+		l.ciphertext = ciphertextPool.Get().(*[]byte)
 		l.socket.slot.awaitClient()
 	}
 	if n, err = l.tls.Write(replies); err == nil {
@@ -208,39 +208,39 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 		more, err = l.tls.Write(value)
 		n += more
 	}
-	if l.sealed == nil {
+	if l.ciphertext == nil {
 		return n, err
 	}
 	if err == nil {
-		err = l.writeSealed()
+		err = l.writeCiphertext()
 	}
 	l.socket.slot.resume()
-	sealedPool.Put(l.sealed)
-	l.sealed = nil
+	ciphertextPool.Put(l.ciphertext)
+	l.ciphertext = nil
 	return n, err
 }
 
 // Write takes one record, or a flight of the handshake.
 func (l *tlsLayer) Write(p []byte) (int, error) {
 	record := l.ticket.arrange(p)
-	if l.sealed == nil {
+	if l.ciphertext == nil {
 		if _, err := l.socket.sendRaw(record); err != nil {
 			return 0, err
 		}
 		return len(p), nil
 	}
-	if len(*l.sealed)+len(record) > sealedBytes {
-		if err := l.writeSealed(); err != nil {
+	if len(*l.ciphertext)+len(record) > ciphertextBytes {
+		if err := l.writeCiphertext(); err != nil {
 			return 0, err
 		}
 	}
-	*l.sealed = append(*l.sealed, record...)
+	*l.ciphertext = append(*l.ciphertext, record...)
 	return len(p), nil
 }
 
-func (l *tlsLayer) writeSealed() error {
-	_, err := l.Conn.Write(*l.sealed)
-	*l.sealed = (*l.sealed)[:0]
+func (l *tlsLayer) writeCiphertext() error {
+	_, err := l.Conn.Write(*l.ciphertext)
+	*l.ciphertext = (*l.ciphertext)[:0]
 	return err
 }
 

@@ -57,7 +57,7 @@ func refusalsOf(s *Server, k cause) uint64 { return s.refusals[k].count.Load() }
 
 func TestTLSRepliesEqualPlaintext(t *testing.T) {
 	var in strings.Builder
-	for _, size := range []int{0, 100, maxRecord - 1, maxRecord, direct, sealedBytes, 1 << 20} {
+	for _, size := range []int{0, 100, maxRecord - 1, maxRecord, direct, ciphertextBytes, 1 << 20} {
 		in.WriteString(setLine("a", strings.Repeat("x", size)) + "get a a\r\n")
 	}
 	in.WriteString(strings.Repeat(setLine("b", "1")+"get b\r\n", 5000))

@@ -19,7 +19,7 @@ import (
 const (
 	// Window is how long a client may act on a failed read. It is PHP's time limit for a page.
 	Window = 30 * time.Second
-	// maxReaders bounds each of the two generations of successful reads.
+	// maxReaders bounds each of the two maps of successful reads.
 	maxReaders = 1 << 15
 
 	// beatInterval is how often the process notes that it runs. After pausedAfter without a beat, it may have missed

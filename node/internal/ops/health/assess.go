@@ -67,7 +67,7 @@ var (
 // assessment is the state of one call of Assess.
 type assessment struct {
 	*Facts
-	partitions tally
+	partitions partitionCounts
 	reporting  []*Node // the nodes that have a Report
 	check      string  // the one that is running
 	findings   []finding
@@ -83,14 +83,14 @@ type finding struct {
 
 // Assess judges the facts. It is a pure function.
 func Assess(f Facts) console.Health {
-	var partitions tally
+	var partitions partitionCounts
 	for _, state := range classify(&f) {
 		partitions[state]++
 	}
 	return newAssessment(&f, partitions).conclude()
 }
 
-func newAssessment(f *Facts, partitions tally) *assessment {
+func newAssessment(f *Facts, partitions partitionCounts) *assessment {
 	a := &assessment{Facts: f, partitions: partitions}
 	for i := range f.Nodes {
 		if f.Nodes[i].Report != nil {

@@ -22,8 +22,8 @@ const (
 	numStates
 )
 
-// tally counts the partitions in each state.
-type tally [numStates]int
+// partitionCounts counts the partitions in each state.
+type partitionCounts [numStates]int
 
 // classify returns the state of each partition.
 func classify(f *Facts) []partitionState {

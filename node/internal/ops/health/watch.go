@@ -68,7 +68,7 @@ func (m *Monitor) observation(c *Cluster) observation {
 	for p := range table.Len() {
 		conf := table.At(ring.Partition(p))
 		o.moving = o.moving || len(conf.Next) > 0
-		o.generation = max(o.generation, ring.Generation(conf.Epoch))
+		o.generation = max(o.generation, ring.Recoveries(conf.Epoch))
 	}
 	return o
 }

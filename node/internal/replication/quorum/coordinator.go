@@ -79,23 +79,23 @@ type Options struct {
 // Coordinator runs operations for the sessions of one node and for forwarded mutations. Safe for
 // concurrent use; it starts goroutines only for the time of a mutation.
 type Coordinator struct {
-	lanes    lanes // first, for its cache lines
-	tallies  tallies
-	opts     Options
-	slot     atomic.Uint32
-	era      atomic.Uint32
-	eraLimit atomic.Uint32 // see LimitEra
-	routes   atomic.Pointer[Routes]
-	pulse    pulse
-	roster   roster
-	sticky   sticky
-	wides    wides
-	turns    turns
-	rounds   sync.Pool // of *round
-	reads    sync.Pool // of *readOp
-	manies   sync.Pool // of *manyRead
-	forwards sync.Pool // of *forward
-	voters   sync.Pool // of *voter
+	lanes      lanes // first, for its cache lines
+	voteCounts voteCounts
+	opts       Options
+	slot       atomic.Uint32
+	era        atomic.Uint32
+	eraLimit   atomic.Uint32 // see LimitEra
+	routes     atomic.Pointer[Routes]
+	pulse      pulse
+	roster     roster
+	sticky     sticky
+	wides      wides
+	turns      turns
+	rounds     sync.Pool // of *round
+	reads      sync.Pool // of *readOp
+	manies     sync.Pool // of *manyRead
+	forwards   sync.Pool // of *forward
+	voters     sync.Pool // of *voter
 	// forwardeds is a pool of *forwarded.
 	forwardeds sync.Pool
 	calls      sync.Pool                 // of *message.Call, to ask and to answer with
@@ -103,7 +103,7 @@ type Coordinator struct {
 	budget     pace.Budget
 	heardStamp atomic.Uint64 // the last version that another coordinator reported
 	borrowed   atomic.Int64  // bytes; see forward.borrow
-	tail       tail
+	latencies  latencyCounts
 	backlog    localBacklog
 	counters   Counters
 	nearest    atomic.Pointer[[]ring.NodeID] // see chooseNearest; nil until nearest reads are wanted
@@ -115,16 +115,16 @@ type Counters struct {
 	UnreconciledGets, WriteBacks atomic.Uint64
 	Hedges                       atomic.Uint64
 	// Rounds had to Prepare first; StickyRounds had not, by the promise of the round before or of the whole partition.
-	Rounds, StickyRounds   atomic.Uint64
-	Retries, Seals, Folded atomic.Uint64
+	Rounds, StickyRounds      atomic.Uint64
+	Retries, Rewrites, Folded atomic.Uint64
 	// Wides counts the promises asked for of whole partitions, WideRounds the rounds that they saved a Prepare.
 	Wides, WideRounds atomic.Uint64
 	// Takeovers counts mutations that were sent to a further coordinator because the first was slow or gone.
 	// HedgesDenied counts the hedges and takeovers that the budget put off.
 	Takeovers, HedgesDenied atomic.Uint64
-	// Tallied counts the forwarded mutations that were answered from the replicas' votes, before their coordinator's
+	// DecidedByVotes counts the forwarded mutations that were answered from the replicas' votes, before their coordinator's
 	// reply.
-	Tallied atomic.Uint64
+	DecidedByVotes atomic.Uint64
 	// Yielded counts the late sets and deletes that have left a newer write in place.
 	Yielded atomic.Uint64
 	// SummedDigests counts the digests that a leaf's sum took the place of, each of which spared a disk read.
@@ -232,10 +232,10 @@ func (c *Coordinator) hedgeAfter() time.Duration {
 // enough.
 const observeEvery = 4 * time.Millisecond
 
-// observeLatency keeps a moving average of read latencies, and counts them for Tail.
+// observeLatency keeps a moving average of read latencies, and counts them for GetP99.
 func (c *Coordinator) observeLatency(d time.Duration) {
 	c.opts.Pace.Reads.Observe(d)
-	c.tail.counts[tailStep(d)].Add(1)
+	c.latencies.counts[latencyStep(d)].Add(1)
 }
 
 // Unreachable counts the partitions without a healthy read and write quorum, by the hints of now.

@@ -53,8 +53,8 @@ type forward struct {
 	oversize int64
 	borrowed int64 // see borrow
 
-	tally   tally
-	origins receipt.Origins // this node, while the tally is open
+	voteCount voteCount
+	origins   receipt.Origins // this node, while it counts votes
 	// abandoned is the pool to which the answer of the only leg returns the forward, once the session is done with it.
 	abandoned *sync.Pool
 }
@@ -163,7 +163,7 @@ func (f *forward) advance(now time.Duration, inline bool) (again bool) {
 	l := f.addLeg(i, now)
 	if i != f.g.self {
 		var origins receipt.Origins
-		if f.tally.leg == l { // a takeover asks for no votes, so that its reply tells which coordinator was faster
+		if f.voteCount.leg == l { // a takeover asks for no votes, so that its reply tells which coordinator was faster
 			origins = f.origins
 		}
 		f.mu.Unlock()
@@ -217,7 +217,7 @@ func (f *forward) addLeg(i int, now time.Duration) *leg {
 	}
 	*l = leg{f: f, to: &f.g.members[i], sent: now, open: true}
 	if f.untouched() {
-		f.openTally(l, i, now)
+		f.beginVoteCount(l, i, now)
 	}
 	f.legs, f.tried, f.open = append(f.legs, l), f.tried|1<<i, f.open+1
 	f.slowDisks &^= 1 << i
@@ -394,7 +394,7 @@ func (f *forward) finish(res record.Result) {
 		l.traceEnd()
 	}
 	f.finished, f.last = true, record.Result{}
-	f.closeTally()
+	f.endVoteCount()
 	f.repay()
 	f.m.keep(res)
 	f.mu.Unlock()

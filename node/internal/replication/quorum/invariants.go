@@ -32,7 +32,7 @@ func (l *lane) checkUnwritten(batch []*mutation, f fold) {
 		if m.recorded || f.res[i].Status == record.NoStatus || undecided(f.res[i]) {
 			continue // this round has not applied it
 		}
-		invariant.Check(len(m.attempts) == 0, "a negative answer is not sealed")
+		invariant.Check(len(m.attempts) == 0, "a negative answer does not supersede its failed proposals")
 		invariant.Check(!m.ticket.Takeover, "a takeover writes no version")
 		invariant.Check(!flushed || !m.op.Mutates(), "a mutation of a flushed value writes nothing")
 	}

@@ -168,8 +168,8 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	}
 	f := c.apply(l, batch, id)
 	f.supersede(batch, id, b.Stamp)
-	f.seal = f.seal || !f.wrote && c.foundLate(l, batch)
-	if !f.wrote && !f.seal && agreed {
+	f.mustWrite = f.mustWrite || !f.wrote && c.foundLate(l, batch)
+	if !f.wrote && !f.mustWrite && agreed {
 		if invariant.Enabled {
 			l.checkUnwritten(batch, f)
 		}
@@ -181,8 +181,8 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	if isSticky && !f.wrote { // a negative answer needs a quorum
 		return tried{again: true}
 	}
-	if f.seal {
-		c.counters.Seals.Add(1)
+	if f.mustWrite {
+		c.counters.Rewrites.Add(1)
 	}
 	t := c.propose(l, g, batch, f, b, id)
 	if !isSticky && t.chosen { // any sooner, a new promise of the partition would outbid this proposal
@@ -258,10 +258,10 @@ func (c *Coordinator) prepare(
 
 // fold is what a batch makes of a state.
 type fold struct {
-	wrote bool // the state changed
-	seal  bool // it must be written even if unchanged
-	res   []record.Result
-	did   []bool // by mutation: it changed the state in this fold
+	wrote     bool // the state changed
+	mustWrite bool // the state must be written even if unchanged, so that it supersedes failed proposals
+	res       []record.Result
+	did       []bool // by mutation: it changed the state in this fold
 }
 
 // apply runs the batch on l.state in order; the outcome is l.next. Mutations found in the state's
@@ -284,10 +284,10 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 			}
 			// An own proposal lies on a minority, perhaps. Whatever is answered now must be written
 			// at this higher ballot first, or that proposal could be adopted later.
-			f.seal = f.seal || len(m.attempts) > 0
+			f.mustWrite = f.mustWrite || len(m.attempts) > 0
 		}
 		var wrote bool
-		f.seal = f.seal || m.rewrite
+		f.mustWrite = f.mustWrite || m.rewrite
 		f.res[i], wrote = c.applyOne(l, m, id, now)
 		// Even a takeover that changes nothing leaves a version, or an earlier coordinator could still apply it.
 		wrote = wrote || m.ticket.Takeover

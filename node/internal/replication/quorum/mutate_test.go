@@ -205,7 +205,7 @@ func TestSeal(t *testing.T) {
 			})
 		}
 		r.want("add", r.do(0, op(record.Add, "mine")), record.NotStored, "")
-		if n := r.nodes[0].Counters().Seals.Load(); n != 1 {
+		if n := r.nodes[0].Counters().Rewrites.Load(); n != 1 {
 			t.Errorf("%d seals", n)
 		}
 		a, b := r.state(0), r.state(1)

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// A generation of own writes ends once it has ownKeys keys, or their values had ownBytes.
+	// A period of own writes ends once it has ownKeys keys, or their values had ownBytes.
 	ownKeys  = 32
 	ownBytes = 1 << 20
 	// missedBits is the size of ownWrites.missed.
@@ -94,7 +94,7 @@ func (w *ownWrites) allows(nearest []ring.NodeID, p ring.Partition, hash uint64)
 	return w.nearest[p] == nearest[p] && (w.missed == nil || w.missed[bit/64]&(1<<(bit%64)) == 0)
 }
 
-// retireWrites reads the older writes back from the nearest replicas, and starts a new generation.
+// retireWrites reads the older writes back from the nearest replicas, and starts a new period.
 //
 //go:noinline
 func (s *Session) retireWrites() {

@@ -8,7 +8,7 @@ import (
 )
 
 // A vote tells the origin of a forwarded mutation that one replica has accepted its proposal. This file sends votes,
-// and tally.go counts them. See "Votes" in DESIGN.md.
+// and vote_count.go counts them. See "Votes" in DESIGN.md.
 
 // askForVotes returns the Origins of the lane's proposal with that note. They are valid until its next one.
 func (c *Coordinator) askForVotes(l *lane, batch []*mutation, f fold, note []byte) []byte {

@@ -162,29 +162,29 @@ func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte
 	return last, len(rows) > 0 || after != nil, nil
 }
 
-// MemberName is the Journal name of the newest generation in which this node was a member of a partition, and gave it away. There is none before the
+// MemberName is the Journal name of the highest recovery number at which this node was a member of a partition, and gave it away. There is none before the
 // first recovery.
 func MemberName(p ring.Partition) string { return fmt.Sprintf("member/%d", p) }
 
-// noteMember notes, before p goes by next, that this node was a member of its generation, if it is none any more by next. It matters after a
+// noteMember notes, before p goes by next, that this node was a member at its recovery number, if it is none any more by next. It matters after a
 // recovery only: see leftBehind.
 func (r *Replica) noteMember(p ring.Partition, next ring.Configuration) {
-	now, generation := r.opts.Configurations.Configuration(p), ring.Generation(next.Epoch)
-	if generation > 0 && generation == ring.Generation(now.Epoch) && now.Has(r.opts.Self) && !next.Has(r.opts.Self) {
+	now, number := r.opts.Configurations.Configuration(p), ring.Recoveries(next.Epoch)
+	if number > 0 && number == ring.Recoveries(now.Epoch) && now.Has(r.opts.Self) && !next.Has(r.opts.Self) {
 		// Refused, what is here stays: that costs room, and nothing else.
-		r.opts.Journal.PutMeta(MemberName(p), binary.BigEndian.AppendUint32(nil, generation), committed(func(error) {}))
+		r.opts.Journal.PutMeta(MemberName(p), binary.BigEndian.AppendUint32(nil, number), committed(func(error) {}))
 	}
 }
 
 // leftBehind reports whether what this node has of p, of which it is no member by c, is of before a recovery that went on without it:
 // somebody may want to look there for what was lost. It reads the disk.
 func (r *Replica) leftBehind(p ring.Partition, c ring.Configuration) (bool, error) {
-	generation := ring.Generation(c.Epoch)
-	if generation == 0 {
+	number := ring.Recoveries(c.Epoch)
+	if number == 0 {
 		return false, nil
 	}
 	b, err := r.opts.Journal.Meta(MemberName(p))
-	return len(b) != 4 || binary.BigEndian.Uint32(b) != generation, err
+	return len(b) != 4 || binary.BigEndian.Uint32(b) != number, err
 }
 
 // Drop forgets some records of p if this node is no member of it, and reports whether there may be more. It

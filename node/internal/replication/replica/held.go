@@ -10,15 +10,15 @@ import (
 // held counts the records with values that this node holds. Like a leaf's sum it follows each write, by what the write takes the place of,
 // which is looked up anyway; and what an earlier life wrote is counted by the scan that finds the sum.
 type held struct {
-	parts   []tally               // by partition
-	counted []atomic.Uint32       // by partition: leaves that are in it
-	since   [message.Leaves]tally // by leaf of the partition that is scanned: what was written since the scan's view; see leaf.viewed
+	parts   []amount               // by partition
+	counted []atomic.Uint32        // by partition: leaves that are in it
+	since   [message.Leaves]amount // by leaf of the partition that is scanned: what was written since the scan's view; see leaf.viewed
 }
 
-type tally struct{ records, bytes atomic.Int64 }
+type amount struct{ records, bytes atomic.Int64 }
 
 // replace notes a write.
-func (h *tally) replace(before, after uint32) {
+func (h *amount) replace(before, after uint32) {
 	switch {
 	case before == 0 && after > 0:
 		h.records.Add(1)
@@ -31,13 +31,13 @@ func (h *tally) replace(before, after uint32) {
 }
 
 // add notes records that have appeared together.
-func (h *tally) add(records, bytes int64) {
+func (h *amount) add(records, bytes int64) {
 	h.records.Add(records)
 	h.bytes.Add(bytes)
 }
 
 func newHeld(partitions int) held {
-	return held{parts: make([]tally, partitions), counted: make([]atomic.Uint32, partitions)}
+	return held{parts: make([]amount, partitions), counted: make([]atomic.Uint32, partitions)}
 }
 
 // total returns what the counted leaves hold.

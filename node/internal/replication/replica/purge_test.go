@@ -253,7 +253,7 @@ func TestDropForgetsWhatMovedAway(t *testing.T) {
 // What a recovery went on without stays where it is, for whoever looks for what was lost. What a member of the new generation gives away later is
 // dropped as ever, also by its next life: else its disk would fill with each move.
 func TestDropAfterRecovery(t *testing.T) {
-	const recovered = 1 << ring.GenerationShift
+	const recovered = 1 << ring.RecoveryShift
 	drop := func(r *rig) {
 		t.Helper()
 		for more := true; more; {

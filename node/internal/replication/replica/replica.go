@@ -90,7 +90,7 @@ type Replica struct {
 	commits   sync.Pool // of *commit
 	answers   sync.Pool // of *message.Call, to answer with
 	counters  Counters
-	born      tally // see Born
+	born      amount // see Born
 	held      held
 	history   history
 	disk      diskQueue

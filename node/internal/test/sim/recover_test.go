@@ -110,7 +110,7 @@ func TestRecover(t *testing.T) {
 			t.Fatalf("read without a quorum: %+v", r)
 		}
 		conf := c.recover(t, 3) // by a node that holds nothing
-		if placement.Generation(conf.Epoch) != 1 || !slices.Equal(conf.Members, []ring.NodeID{nodeID(0)}) {
+		if ring.Recoveries(conf.Epoch) != 1 || !slices.Equal(conf.Members, []ring.NodeID{nodeID(0)}) {
 			t.Fatalf("recovered as %+v", conf)
 		}
 		time.Sleep(time.Second)
@@ -122,7 +122,7 @@ func TestRecover(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * time.Second)
-		if now := c.nodes[0].current().Table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 || placement.Generation(now.Epoch) != 1 {
+		if now := c.nodes[0].current().Table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 || ring.Recoveries(now.Epoch) != 1 {
 			t.Fatalf("after the move: %+v", now)
 		}
 		c.crash(0)

@@ -82,7 +82,7 @@ func playMany(t *testing.T, s Scenario, n int) tally {
 		sum.operations.requireOne(t, indefinite)
 	}
 	restarts := s.Trouble.Crashes || s.Trouble.Quick // they reset the counters
-	if s.Config.zones > 0 && !restarts && defaultSeeds() && sum.counters["tallied"] == 0 {
+	if s.Config.zones > 0 && !restarts && defaultSeeds() && sum.counters["decided_by_votes"] == 0 {
 		t.Error("no write was decided by votes")
 	}
 	const unknownSums = "sums were not known in the end"

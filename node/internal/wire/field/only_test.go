@@ -30,7 +30,7 @@ var mayUse = map[string][]string{
 	},
 	"Request.Ballot": {
 		"internal/replication/quorum/fence.go", "internal/replication/quorum/mutate.go",
-		"internal/replication/quorum/ordered.go", "internal/replication/quorum/tally.go",
+		"internal/replication/quorum/ordered.go", "internal/replication/quorum/vote_count.go",
 		"internal/replication/quorum/vote.go",
 		"internal/replication/quorum/wide.go", "internal/replication/repair/heal_lost.go",
 		"internal/replication/replica/hold.go", "internal/replication/replica/replica.go",

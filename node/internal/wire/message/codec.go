@@ -159,7 +159,7 @@ func AppendRequest(dst []byte, id uint64, q *Request) []byte {
 	if flags&hasArrival != 0 {
 		dst = q.Arrival.Append(dst)
 	}
-	return seal(dst, at)
+	return endFrame(dst, at)
 }
 
 func (q *Request) flags() (f uint16) {
@@ -322,7 +322,7 @@ func AppendReply(dst []byte, id uint64, r *Reply) []byte {
 	if flags&replyReplaced != 0 {
 		dst = r.Replaced.Append(dst)
 	}
-	return seal(dst, at)
+	return endFrame(dst, at)
 }
 
 func (r *Reply) flags() (f uint16) {

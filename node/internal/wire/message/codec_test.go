@@ -270,7 +270,7 @@ func TestInvalidRequests(t *testing.T) {
 	}
 	mutate := open(nil, Version, uint8(Mutate), 0, 1)
 	mutate = append(append(mutate, make([]byte, 12)...), 1, 'k')
-	if _, err := ParseRequest(seal(mutate, 0), new(Request)); !errors.Is(err, ErrInvalid) {
+	if _, err := ParseRequest(endFrame(mutate, 0), new(Request)); !errors.Is(err, ErrInvalid) {
 		t.Errorf("mutate without op: %v", err)
 	}
 }

@@ -108,13 +108,13 @@ func ParseHead(frame []byte) (Head, error) {
 func AppendControl(dst []byte, typ uint8, id uint64, body []byte) []byte {
 	at := len(dst)
 	dst = open(dst, 0, typ, 0, id)
-	return seal(append(dst, body...), at)
+	return endFrame(append(dst, body...), at)
 }
 
 // Body is what follows the head of a frame that ParseHead accepted.
 func Body(frame []byte) []byte { return frame[headLen:] }
 
-// open appends a head whose length and checksum seal fills in.
+// open appends a head whose length and checksum endFrame fills in.
 func open(dst []byte, version, typ uint8, flags uint16, id uint64) []byte {
 	var h [headLen]byte
 	h[versionAt], h[typeAt] = version, typ
@@ -123,8 +123,8 @@ func open(dst []byte, version, typ uint8, flags uint16, id uint64) []byte {
 	return append(dst, h[:]...)
 }
 
-// seal completes the frame that starts at dst[at].
-func seal(dst []byte, at int) []byte {
+// endFrame completes the frame that starts at dst[at].
+func endFrame(dst []byte, at int) []byte {
 	binary.LittleEndian.PutUint32(dst[at:], uint32(len(dst)-at-crcAt))
 	binary.LittleEndian.PutUint32(dst[at+crcAt:], crc32.Checksum(dst[at+versionAt:], castagnoli))
 	return dst

@@ -14,7 +14,7 @@ func FuzzRequest(f *testing.F) {
 		f.Add(AppendRequest(nil, 1, randRequest(r))[versionAt:])
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		frame := seal(append(make([]byte, versionAt), in...), 0)
+		frame := endFrame(append(make([]byte, versionAt), in...), 0)
 		var q, again Request
 		id, err := ParseRequest(frame, &q)
 		if err != nil {
@@ -38,7 +38,7 @@ func FuzzReply(f *testing.F) {
 		f.Add(AppendReply(nil, 1, randReply(r, key))[versionAt:])
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		frame := seal(append(make([]byte, versionAt), in...), 0)
+		frame := endFrame(append(make([]byte, versionAt), in...), 0)
 		var p, again Reply
 		id, err := ParseReply(frame, key, &p)
 		if err != nil {

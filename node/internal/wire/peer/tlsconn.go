@@ -28,9 +28,9 @@ type tlsConn struct {
 	try      *rawio.Writer // nil if the socket is not the kernel's
 
 	// The writing goroutine's own:
-	sealed *[]byte // ciphertext being sent
-	sent   int     // how much of sealed
-	covers int     // plaintext bytes in sealed
+	outgoing *[]byte // ciphertext being sent
+	sent     int     // how much of outgoing
+	covers   int     // plaintext bytes in outgoing
 }
 
 // handshakeTLS runs side, which is tls.Client or tls.Server, on socket. The caller sets the deadline.
@@ -70,18 +70,18 @@ func (c *tlsConn) Write(p []byte) (int, error) { return c.write(p, c.Conn.Write)
 
 func (c *tlsConn) write(p []byte, send func([]byte) (int, error)) (done int, err error) {
 	for done < len(p) {
-		if c.sealed == nil {
+		if c.outgoing == nil {
 			if c.covers, err = c.tls.Write(p[done:min(len(p), done+writePiece)]); err != nil {
 				return done, err
 			}
-			c.sealed, c.sent = c.records.take(), 0
+			c.outgoing, c.sent = c.records.take(), 0
 		}
-		n, err := send((*c.sealed)[c.sent:])
-		if c.sent += n; err != nil || c.sent < len(*c.sealed) {
+		n, err := send((*c.outgoing)[c.sent:])
+		if c.sent += n; err != nil || c.sent < len(*c.outgoing) {
 			return done, err
 		}
-		ciphertexts.Put(c.sealed)
-		c.sealed = nil
+		ciphertexts.Put(c.outgoing)
+		c.outgoing = nil
 		done += c.covers
 	}
 	return done, nil

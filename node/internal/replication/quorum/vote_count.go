@@ -10,23 +10,23 @@ import (
 	"kai/node/record"
 )
 
-// tally is the votes for a forwarded mutation. Its forward's mutex guards it.
-type tally struct {
+// voteCount is the votes for a forwarded mutation. Its forward's mutex guards it.
+type voteCount struct {
 	ticket uint64 // the ID for which votes count; 0 if none do
 	leg    *leg   // the one that has asked for them
 	ballot record.Ballot
 	votes  mask // the members that have accepted the proposal at that ballot
 }
 
-// tallies finds the forwards that count votes, by ticket ID.
-type tallies [16]struct {
+// voteCounts finds the forwards that count votes, by ticket ID.
+type voteCounts [16]struct {
 	mu       sync.Mutex
 	forwards map[uint64]*forward
 	_        [48]byte // completes a cache line
 }
 
 // set registers the forward of a ticket, or with nil removes it.
-func (t *tallies) set(ticket uint64, f *forward) {
+func (t *voteCounts) set(ticket uint64, f *forward) {
 	s := &t[ticket>>60]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +40,7 @@ func (t *tallies) set(ticket uint64, f *forward) {
 	}
 }
 
-func (t *tallies) find(ticket uint64) *forward {
+func (t *voteCounts) find(ticket uint64) *forward {
 	s := &t[ticket>>60]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,33 +78,33 @@ func (g *Group) voters(origin uint64, coordinator int, now time.Duration) mask {
 	return well // a vote from a third zone crosses three times, and the reply four times
 }
 
-// openTally asks for votes if they save time, and drops those for an earlier ticket. Member i is about to get the
+// beginVoteCount asks for votes if they save time, and drops those for an earlier ticket. Member i is about to get the
 // mutation on l, and nobody else has it. f.mu is held.
-func (f *forward) openTally(l *leg, i int, now time.Duration) {
-	f.closeTally()
+func (f *forward) beginVoteCount(l *leg, i int, now time.Duration) {
+	f.endVoteCount()
 	c := f.s.c
 	if f.ticket.ID == 0 {
 		return
 	}
 	if voters := f.g.voters(c.self.Load().Zone.Load(), i, now); voters != 0 {
 		f.origins = f.origins.Add([]byte(c.routes.Load().self), uint32(voters))
-		f.tally = tally{ticket: f.ticket.ID, leg: l}
-		c.tallies.set(f.ticket.ID, f)
+		f.voteCount = voteCount{ticket: f.ticket.ID, leg: l}
+		c.voteCounts.set(f.ticket.ID, f)
 	}
 }
 
-// closeTally makes later votes count for nothing. f.mu is held.
-func (f *forward) closeTally() {
-	if f.tally.ticket != 0 {
-		f.s.c.tallies.set(f.tally.ticket, nil)
-		f.tally, f.origins = tally{}, f.origins[:0]
+// endVoteCount makes later votes count for nothing. f.mu is held.
+func (f *forward) endVoteCount() {
+	if f.voteCount.ticket != 0 {
+		f.s.c.voteCounts.set(f.voteCount.ticket, nil)
+		f.voteCount, f.origins = voteCount{}, f.origins[:0]
 	}
 }
 
 // Count answers a Vote. It keeps nothing of call.
 func (c *Coordinator) Count(call *message.Call) {
 	for outcome := range receipt.Outcomes(call.Request.Items).All {
-		if f := c.tallies.find(outcome.Ticket); f != nil {
+		if f := c.voteCounts.find(outcome.Ticket); f != nil {
 			f.count(call, &outcome)
 		}
 	}
@@ -116,7 +116,7 @@ func (c *Coordinator) Count(call *message.Call) {
 // chosen, so its coordinator cannot arrive at another result.
 func (f *forward) count(vote *message.Call, outcome *receipt.Outcome) {
 	f.mu.Lock()
-	t, b := &f.tally, vote.Request.Ballot
+	t, b := &f.voteCount, vote.Request.Ballot
 	// The forward may belong to another mutation by now. The quorums of another epoch are not known here, and a
 	// mutation in the local lane cannot be given back.
 	if t.ticket != outcome.Ticket || b.Epoch != f.g.conf.Epoch || b.Less(t.ballot) || f.local {
@@ -133,7 +133,7 @@ func (f *forward) count(vote *message.Call, outcome *receipt.Outcome) {
 		f.mu.Unlock()
 		return
 	}
-	c.counters.Tallied.Add(1)
+	c.counters.DecidedByVotes.Add(1)
 	c.hear(outcome.Version)
 	f.version = outcome.Version
 	t.leg.to.pace.Decide(now)

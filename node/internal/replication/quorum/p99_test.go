@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-func TestTail(t *testing.T) {
+func TestGetP99(t *testing.T) {
 	c := New(options())
-	tail := c.Tail()
+	tail := c.GetP99()
 	if _, ok := tail(); ok {
 		t.Error("nothing tells something")
 	}
@@ -26,7 +26,7 @@ func TestTail(t *testing.T) {
 		t.Error("told twice")
 	}
 	for d := 4 * time.Microsecond; d < time.Minute; d = d*11/10 + 1 {
-		i := tailStep(d)
+		i := latencyStep(d)
 		low := time.Microsecond << (i / 4)
 		if low += low * time.Duration(i%4) / 4; low > d+time.Microsecond || d > low*13/10+time.Microsecond {
 			t.Fatalf("%s is counted as %s", d, low)
