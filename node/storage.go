@@ -13,7 +13,7 @@ import (
 
 	"kai/node/durable"
 	"kai/node/internal/base/limits"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/storage/checkpoint"
@@ -89,7 +89,7 @@ func (n *node) freeSetAside(needed func() bool) {
 	datadir.FreeSetAside(n.cfg.DataDir, n.disk.Usage().Room, needed, n.log)
 }
 
-func (n *node) scratch() (bootstrap.Scratch, error) { return datadir.Scratch(n.cfg.DataDir) }
+func (n *node) scratch() (load.Scratch, error) { return datadir.Scratch(n.cfg.DataDir) }
 
 // discard empties the directory of a stopped node that has abandoned a resume, so that it can start again.
 func (n *node) discard(cause error) error {

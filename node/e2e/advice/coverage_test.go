@@ -49,7 +49,7 @@ var relayed = map[string][]string{
 	"losing[0].Report.Tracing.Fix": {"internal/ops/observe/tracer_queue.go"},
 
 	"w.Fix":     {"internal/host/config/credentials.go", "internal/frontend/users/warnings.go"},
-	"worst.Fix": {"internal/bucket/bootstrap/background_status.go", "internal/bucket/bootstrap/quarantine.go"},
+	"worst.Fix": {"internal/bucket/load/background_status.go", "internal/bucket/load/quarantine.go"},
 }
 
 // notShown are the functions of those files whose remedies only another command prints.

@@ -47,8 +47,8 @@ var startPath = []string{
 	"internal/member/bucket_change.go doubtAboutBucket unsettledByBucket", "internal/member/notes.go Ground",
 	"internal/bucket/archive/members.go KeyConflict",
 	"internal/bucket/generation/*.go", "internal/bucket/generation/orphan.go Error",
-	"internal/bucket/bootstrap/load.go", "internal/bucket/bootstrap/preload.go", "internal/bucket/bootstrap/lazy.go",
-	"internal/bucket/bootstrap/quarantine.go", "internal/bucket/bootstrap/quarantine.go Fix",
+	"internal/bucket/load/load.go", "internal/bucket/load/preload.go", "internal/bucket/load/lazy.go",
+	"internal/bucket/load/quarantine.go", "internal/bucket/load/quarantine.go Fix",
 }
 
 // followedElsewhere has the refusals that tests outside this package follow, as a directory below node/ and a name.

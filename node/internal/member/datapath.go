@@ -8,9 +8,9 @@ import (
 
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cluster/mesh"
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/slow"
@@ -44,16 +44,16 @@ type DataPath struct {
 
 	// These are nil without a bucket. A nil Quarantine withholds nothing.
 	Archiver    *archive.Archiver
-	Quarantine  *bootstrap.Quarantine
+	Quarantine  *load.Quarantine
 	horizon     *archive.Horizon
 	recoverer   *recovery.Recoverer
-	snapshots   bootstrap.Snapshots
+	snapshots   load.Snapshots
 	changes     *changelog.Log
 	changeFiles changeFiles
 
 	// These are nil without continuous backup.
 	Continuous *continuous.Log
-	Background *bootstrap.Background
+	Background *load.Background
 	newestCut  *newestCut // nil without continuous backup
 	journal    *continuous.Journal
 
@@ -69,7 +69,7 @@ type Seed struct {
 	// Initial is each partition's first configuration.
 	Initial []ring.Configuration
 	// Snapshots is nil without a bucket.
-	Snapshots bootstrap.Snapshots
+	Snapshots load.Snapshots
 	// Hints is how many missed writes the node remembers.
 	Hints int
 }
@@ -115,7 +115,7 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 	if m.bucket != nil {
 		horizon := archive.HorizonOptions{PurgeAfter: m.cfg.PurgeAfter, Wall: m.clocks.Cluster}
 		d.horizon = archive.NewHorizon(tuned(m, horizon))
-		seed.Snapshots = bootstrap.FromBucket(m.bucket.Get, m.bucket.Reopen, f.ClusterID)
+		seed.Snapshots = load.FromBucket(m.bucket.Get, m.bucket.Reopen, f.ClusterID)
 	}
 	seed = tuned(m, seed)
 	d.initial, d.snapshots, d.Hints = seed.Initial, seed.Snapshots, repair.NewHints(seed.Hints, repair.MaxHintBytes)

@@ -7,8 +7,8 @@ import (
 	"kai/backup"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/storage/store"
@@ -119,7 +119,7 @@ func (m *Member) preserveFlush(ctx context.Context, b *backup.Bucket, snapshot s
 	if state, err := m.store.Meta(cluster.FlushMeta); err == nil && record.ParseCutoff(state).Delay == 0 {
 		return nil
 	}
-	return bootstrap.CopyRegister(ctx, b, snapshot)
+	return load.CopyRegister(ctx, b, snapshot)
 }
 
 func (m *Member) watchDisk(ctx context.Context) error {

@@ -3,8 +3,8 @@ package member
 import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cluster/membership"
 	"kai/node/internal/cluster/topology"
 	"kai/node/internal/cluster/upgrade"
@@ -53,7 +53,7 @@ func (m *Member) announceSlot() {
 	if !ok {
 		return
 	}
-	loaded, _ := bootstrap.Loaded(m.store, f, m.self)
+	loaded, _ := load.Loaded(m.store, f, m.self)
 	if slot, err := topology.StoredSlot(m.store, f, m.self); err == nil && loaded && slot != topology.NoSlot {
 		m.membership.SetSlot(slot)
 	}

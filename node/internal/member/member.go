@@ -13,8 +13,8 @@ import (
 	"kai/node/internal/base/caller"
 	"kai/node/internal/base/limits"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cluster/mesh"
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/query"
@@ -84,7 +84,7 @@ type Options struct {
 	// FreeSetAside may delete the data of an earlier generation to make room, unless that data is still needed.
 	FreeSetAside func(needed func() bool)
 	// Scratch creates a temporary file on the disk of Usage.
-	Scratch func() (bootstrap.Scratch, error)
+	Scratch func() (load.Scratch, error)
 	// Checkpoint keeps files from one run to the next, on that disk too. A member with a bucket needs it.
 	Checkpoint checkpoint.Files
 	// Tune receives a pointer to the options of each component before it is built, and to each Task before it starts.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/lifecycle/resume"
 )
 
@@ -18,7 +18,7 @@ func (m *Member) loadAndRegister(ctx context.Context, d *DataPath) error {
 		return errors.New("this node was resuming a hibernated cluster and cannot continue without its bucket; " +
 			"set KAI_BACKUP_URL")
 	}
-	loaded, err := bootstrap.Loaded(m.store, d.Founding, m.self)
+	loaded, err := load.Loaded(m.store, d.Founding, m.self)
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/bucket/source"
 )
 
@@ -17,11 +17,11 @@ func fromBase(f ring.Founding) ring.Founding {
 }
 
 // originTail returns nil unless f starts from a tail.
-func (m *Member) originTail(f ring.Founding) *bootstrap.TailOptions {
+func (m *Member) originTail(f ring.Founding) *load.TailOptions {
 	if !backup.IsTail(f.Snapshot) {
 		return nil
 	}
-	return new(tuned(m, bootstrap.TailOptions{
+	return new(tuned(m, load.TailOptions{
 		Open: func(ctx context.Context) (*source.Tail, error) {
 			b, err := m.bucket.Get(ctx)
 			if err != nil {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cluster"
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/topology"
@@ -26,7 +26,7 @@ func (m *Member) wireTopology(d *DataPath) {
 		ViewChanged:  m.membership.Changed,
 	}
 	if d.snapshots != nil {
-		o.Preload = bootstrap.NewPreloader(tuned(m, bootstrap.PreloadOptions{
+		o.Preload = load.NewPreloader(tuned(m, load.PreloadOptions{
 			Snapshots: d.snapshots, MemoryBytes: m.background().Preload, SkipFor: 5 * time.Second, Logger: m.log,
 		})).Preload
 	}

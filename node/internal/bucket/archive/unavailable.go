@@ -14,7 +14,7 @@ import (
 // unavailableFor is how long a snapshot relies on one answer of Quarantine.Refresh.
 const unavailableFor = 5 * time.Second
 
-// Quarantine knows the partitions that the cluster could not load. *bootstrap.Quarantine implements it.
+// Quarantine knows the partitions that the cluster could not load. *load.Quarantine implements it.
 type Quarantine interface {
 	// Refresh returns the partitions in which nothing has been acknowledged up to the epoch given for each.
 	Refresh(context.Context) (map[int]uint32, error)

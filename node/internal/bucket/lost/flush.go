@@ -7,9 +7,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/load"
 	"kai/node/record"
 )
 
@@ -46,7 +46,7 @@ func (p *Plan) inheritedFlush(ctx context.Context) (record.Cutoff, error) {
 	if err != nil {
 		return record.Cutoff{}, err
 	}
-	return bootstrap.InheritedFlush(ctx, p.Bucket, p.founding, resumed)
+	return load.InheritedFlush(ctx, p.Bucket, p.founding, resumed)
 }
 
 // Start returns the name that the seal must record for m, which is the result of Apply. wholeRegister means that the
@@ -70,7 +70,7 @@ func (p *Plan) StartAlone(ctx context.Context, m *backup.Manifest, partial bool)
 
 // StartAfter is Plan.Start for a final snapshot, which has every acknowledged write.
 func (w Workflow) StartAfter(ctx context.Context, final *backup.Manifest) (string, error) {
-	flush, err := bootstrap.InheritedFlush(ctx, w.Bucket, ring.Founding{Snapshot: final.Snapshot}, true)
+	flush, err := load.InheritedFlush(ctx, w.Bucket, ring.Founding{Snapshot: final.Snapshot}, true)
 	if err != nil && !errors.Is(err, backup.ErrKey) {
 		return "", fmt.Errorf("cannot check for a delayed flush_all: %w", err)
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cli/progress"
 	"kai/node/internal/cluster/placement"
 	"kai/node/record"
@@ -133,7 +133,7 @@ func (x *export) findCluster() error {
 			d.distrust(errors.New("it was rolled back or is an old copy, and may lack later writes and deletions"))
 		}
 		var err error
-		d.unloaded, err = bootstrap.Unloaded(d.Meta, x.founding, x.initial, d.node)
+		d.unloaded, err = load.Unloaded(d.Meta, x.founding, x.initial, d.node)
 		d.distrust(err)
 	}
 	return nil

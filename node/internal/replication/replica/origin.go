@@ -15,7 +15,7 @@ import (
 )
 
 // A replica may serve a partition before it has loaded it from the cluster's initial snapshot. Its state is then that
-// snapshot overlaid by the local records. See ../../bucket/bootstrap/DESIGN.md.
+// snapshot overlaid by the local records. See ../../bucket/load/DESIGN.md.
 
 // Origin reads the initial snapshot, as this replica would store it. It holds no internal keys.
 type Origin interface {

@@ -17,7 +17,7 @@ var (
 		"internal/replication/replicas/",
 		"internal/wire/peer/", "internal/test/sim/", "internal/test/fleet/", // carry calls
 		"internal/replication/quorum/", "internal/replication/replica/", // the request path, which does not allocate
-		"internal/cluster/placement/writer.go", "internal/bucket/bootstrap/learn.go", // bulk writes to the local store
+		"internal/cluster/placement/writer.go", "internal/bucket/load/learn.go", // bulk writes to the local store
 		"internal/cluster/topology/serve.go", "internal/cluster/query/query.go", // pass a reply on to the caller
 	}
 	mayUseRAndW = []string{

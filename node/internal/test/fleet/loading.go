@@ -7,7 +7,7 @@ import (
 
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/storage/basefile"
 )
@@ -16,13 +16,13 @@ import (
 func (p *process) tune(options any) {
 	f := p.machine.fleet
 	switch o := options.(type) {
-	case *bootstrap.Options:
+	case *load.Options:
 		if f.LoadTime > 0 {
 			o.LazyFrom = 1
 		}
 	case *recovery.Options:
 		o.ReadBackBytes = f.readBackBytes()
-	case *bootstrap.Deferrer:
+	case *load.Deferrer:
 		*o = slowLoader{*o, p.machine}
 	}
 	f.tune(options)
@@ -48,7 +48,7 @@ func (p *process) freeSetAside(needed func() bool) {
 
 // slowLoader makes a partition of a few records take as long to load as a large one.
 type slowLoader struct {
-	bootstrap.Deferrer
+	load.Deferrer
 	machine *machine
 }
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/internal/test/fleet/simbucket"
 )
@@ -29,7 +29,7 @@ var loadingStories = []loadingStory{
 	{name: "the bucket fails", tell: failBucketWhileLoading, mutants: []string{"origin.OriginUnavailable"},
 		uncopied: true},
 	{name: "a machine misses writes", tell: missWritesWhileLoading},
-	{name: "all machines lose power", tell: crashWhileLoading, mutants: []string{"bootstrap.StayDeferred"}},
+	{name: "all machines lose power", tell: crashWhileLoading, mutants: []string{"load.StayDeferred"}},
 	{name: "it hibernates", tell: hibernateWhileLoading, mutants: []string{"origin.OriginScan"}},
 	{name: "it hibernates from its log", tell: cycleWhileLoading},
 	{name: "machines are replaced", tell: replaceWhileLoading, mutants: []string{"origin.OriginScan"}},
@@ -185,8 +185,8 @@ func TestUncheckedCopyMutant(t *testing.T) {
 
 	holes := func(p *Plan) {
 		quietLoads(p)
-		p.Tune = tune(func(o *bootstrap.Options) {
-			o.Scratch = func() (bootstrap.Scratch, error) { return holeyFile{new(scratchFile)}, nil }
+		p.Tune = tune(func(o *load.Options) {
+			o.Scratch = func() (load.Scratch, error) { return holeyFile{new(scratchFile)}, nil }
 		})
 	}
 	t.Run("holes without it", func(t *testing.T) { tell(t, holes, story.play) })

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cli/backupctl"
 )
 
@@ -186,7 +186,7 @@ func TestRareFaultMutants(t *testing.T) {
 	t.Run("a damaged pack fails the load", func(t *testing.T) {
 		withoutQuarantine := func(p *Plan) {
 			onlySnapshots(p)
-			p.Tune = tune(func(o *bootstrap.Options) { o.Quarantine = nil })
+			p.Tune = tune(func(o *load.Options) { o.Quarantine = nil })
 		}
 		catchForced(t, "cannot load snapshot", withoutQuarantine, resumeOverDamage)
 	})

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/test/mutant"
 )
 
@@ -25,7 +25,7 @@ func (r recoveryStory) catch(t *testing.T, symptom string, fault func(options an
 
 // resumedFrom makes a generation and all later ones load as after a hibernation, which inherits a delayed flush.
 func resumedFrom(generation uint32) func(any) {
-	return tune(func(o *bootstrap.Options) {
+	return tune(func(o *load.Options) {
 		o.Resumed = func(context.Context) (bool, error) { return o.Founding.Generation >= generation, nil }
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/member"
 )
@@ -50,7 +50,7 @@ func (s *stage) tune(options any) {
 		if o.Name == "recovery" && s.started.Add(1) <= s.deaf {
 			o.Run = nil
 		}
-	case *bootstrap.Options:
+	case *load.Options:
 		resumed, f, self := o.Resumed, o.Founding, o.Self
 		place := slices.IndexFunc(f.Nodes, func(n ring.Node) bool { return n.ID == self })
 		o.Resumed = func(ctx context.Context) (bool, error) {

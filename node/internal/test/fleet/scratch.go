@@ -6,11 +6,11 @@ import (
 	"math/rand/v2"
 	"sync"
 
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 )
 
 // scratch is member.Options.Scratch.
-func (p *process) scratch() (bootstrap.Scratch, error) {
+func (p *process) scratch() (load.Scratch, error) {
 	f := p.machine.fleet
 	if !f.Copies {
 		return nil, errors.ErrUnsupported

@@ -61,7 +61,7 @@ func componentImports(file *ast.File) map[string]bool {
 
 func builds(pkg, function string) bool {
 	return strings.HasPrefix(function, "New") ||
-		slices.Contains([]string{"replica.OpenFence", "bootstrap.Load", "resume.Run"}, pkg+"."+function)
+		slices.Contains([]string{"replica.OpenFence", "load.Load", "resume.Run"}, pkg+"."+function)
 }
 
 // qualified splits an expression of the form pkg.Name.

@@ -130,7 +130,7 @@ func (i *incarnation) upload(p ring.Partition) (rows []item, err error) {
 	return rows, err
 }
 
-// snapshotReader is a node's bootstrap.Snapshots. Reads are slow and sometimes fail midway.
+// snapshotReader is a node's load.Snapshots. Reads are slow and sometimes fail midway.
 type snapshotReader struct{ *incarnation }
 
 func (r snapshotReader) Open(context.Context, string, string) (*backup.Manifest, func(), error) {

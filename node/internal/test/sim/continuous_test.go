@@ -18,8 +18,8 @@ import (
 	"kai/backup"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/member"
 	"kai/node/internal/replication/replica"
 	"kai/node/internal/test/simtest"
@@ -126,7 +126,7 @@ func (r *logRun) configure(cfg *Config) {
 			return r.bucket, nil
 		})
 	})
-	adjust(cfg, func(_ *incarnation, o *bootstrap.PreloadOptions) { o.MemoryBytes = budget.Background })
+	adjust(cfg, func(_ *incarnation, o *load.PreloadOptions) { o.MemoryBytes = budget.Background })
 	adjust(cfg, r.recordHolders)
 	adjust(cfg, r.tuneLog)
 }

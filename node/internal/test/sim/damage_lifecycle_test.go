@@ -96,13 +96,13 @@ func movedWithStaleHint(w *damageWorld) error {
 }
 
 var unavailableMoves = tales{
-	"new members load it":   {inWorld(nil, replacedWhileUnavailable(false)), "bootstrap.MoveWithheld", lastWriteLost},
+	"new members load it":   {inWorld(nil, replacedWhileUnavailable(false)), "load.MoveWithheld", lastWriteLost},
 	"new members hibernate": {play: inWorld(nil, replacedWhileUnavailable(true))},
 	"stale hint":            {play: inWorld(nil, replacedWithStaleHint)},
 }
 
 var staleHints = tales{
-	"without repair": {inWorld(nil, movedWithStaleHint), "bootstrap.JoinUnloaded", `is "" instead of "value`},
+	"without repair": {inWorld(nil, movedWithStaleHint), "load.JoinUnloaded", `is "" instead of "value`},
 }
 
 func TestUnavailablePartitionMoves(t *testing.T)       { unavailableMoves.check(t, checkCostly) }

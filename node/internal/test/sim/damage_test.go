@@ -238,11 +238,11 @@ func losePartition(w *damageWorld) error {
 
 func TestLostPartitionMutants(t *testing.T) {
 	lose := inWorld(nil, losePartition)
-	catch(t, "unproven", `instead of "last"`, lose, "bootstrap.Prove")
-	catch(t, "served", lastWriteLost, lose, "bootstrap.Withhold")
-	catch(t, "forgotten", lastWriteLost, lose, "bootstrap.StayWithheld")
+	catch(t, "unproven", `instead of "last"`, lose, "load.Prove")
+	catch(t, "served", lastWriteLost, lose, "load.Withhold")
+	catch(t, "forgotten", lastWriteLost, lose, "load.StayWithheld")
 	catch(t, "stored as empty", lastWriteLost, lose, "archive.MarkUnavailable")
-	catch(t, "one node has it", lastWriteLost, inWorld(nil, damageAfter(1)), "bootstrap.WholeQuorum")
+	catch(t, "one node has it", lastWriteLost, inWorld(nil, damageAfter(1)), "load.WholeQuorum")
 }
 
 func TestLostPartitionIsUnavailable(t *testing.T) {

@@ -18,9 +18,9 @@ import (
 	"kai/backup"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	gen "kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/cluster"
 	"kai/node/internal/cluster/topology"
@@ -110,7 +110,7 @@ func (w *damageWorld) configure(cfg *Config) {
 			o.Gossip = unsuspecting{o.Gossip, inc}
 		}
 	})
-	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) {
+	adjust(cfg, func(_ *incarnation, o *load.QuarantineOptions) {
 		o.Poll, o.Grace = 500*time.Millisecond, 500*time.Millisecond // each try reads the whole log
 	})
 	adjust(cfg, func(_ *incarnation, o *topology.Options) {

@@ -15,7 +15,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/base/ring"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	gossip "kai/node/internal/cluster/membership"
 	"kai/node/internal/lifecycle/resume"
 	"kai/node/internal/member"
@@ -148,7 +148,7 @@ func (w *resumeWorld) propose(nodes int, before stepFunc) *candidate {
 			t.Run = func(ctx context.Context) error { <-started; return run(ctx) }
 		}
 	})
-	adjust(&cfg, func(_ *incarnation, o *bootstrap.Options) { o.Retry = 100 * time.Millisecond })
+	adjust(&cfg, func(_ *incarnation, o *load.Options) { o.Retry = 100 * time.Millisecond })
 	adjust(&cfg, func(inc *incarnation, o *resume.Options) {
 		load := o.Load
 		o.Poll, o.Patience = 300*time.Millisecond, resumePatience

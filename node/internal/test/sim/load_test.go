@@ -153,5 +153,5 @@ func loadWithoutTheNewest(t *testing.T) error {
 func TestLoadWithoutTheNewest(t *testing.T) { checkScript(t, loadWithoutTheNewest) }
 
 func TestMutantLoadsAnOldSnapshot(t *testing.T) {
-	catchScript(t, deletedKeyBack, loadWithoutTheNewest, "bootstrap.PurgeFence")
+	catchScript(t, deletedKeyBack, loadWithoutTheNewest, "load.PurgeFence")
 }

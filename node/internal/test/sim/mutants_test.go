@@ -46,8 +46,8 @@ func TestMutants(t *testing.T) {
 			s.Config.Mutant, s.Config.PurgeAge = ForgetsExpired, 0
 		}},
 		// The check of the purge fence is the second defense against an early purge.
-		{"purged before a snapshot has it", "archive.PurgesBeforeSnapshot bootstrap.PurgeFence", illegal, loading},
-		{"founders vote before they have loaded", "bootstrap.LoadBeforeVote", illegal, beginning},
+		{"purged before a snapshot has it", "archive.PurgesBeforeSnapshot load.PurgeFence", illegal, loading},
+		{"founders vote before they have loaded", "load.LoadBeforeVote", illegal, beginning},
 		{"a wiped disk that goes on voting", "", illegal, func(s *Scenario) {
 			s.Config.Mutant, s.Trouble.Wipes = WipedVoter, true
 		}},

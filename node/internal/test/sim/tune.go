@@ -7,7 +7,7 @@ import (
 
 	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/load"
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/timekeeper"
 	"kai/node/internal/cluster/topology"
@@ -119,9 +119,9 @@ func (i *incarnation) tuneBucket(options any) {
 	case *archive.Options:
 		i.source = archive.WithoutFlushed(o.Source, o.Eras)
 		c.bucket.watch(o.Horizon)
-	case *bootstrap.PreloadOptions:
+	case *load.PreloadOptions:
 		o.ClockMargin, o.Cooldown, o.SkipFor = snapshotMargin, retryPause, 0
-	case *bootstrap.Options:
+	case *load.Options:
 		if o.Retry = retryPause; c.Begins > 0 {
 			o.Resumed = nil // the modelled bucket has no registry
 		}

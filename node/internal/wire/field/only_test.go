@@ -24,7 +24,7 @@ var mayUse = map[string][]string{
 		"internal/replication/quorum/", "internal/replication/replica/", "internal/wire/peer/slots.go",
 		"internal/cluster/placement/writer.go", "internal/replication/repair/heal_lost.go",
 		"internal/replication/repair/pull.go",
-		"internal/replication/repair/take.go", "internal/bucket/bootstrap/",
+		"internal/replication/repair/take.go", "internal/bucket/load/",
 		"internal/frontend/keyspace/era_register.go",
 		"internal/frontend/keyspace/keyspace.go", "internal/frontend/keyspace/predict.go",
 	},
