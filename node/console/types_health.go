@@ -91,8 +91,6 @@ const (
 	SilentUnreachable = "unreachable"
 	// SilentTimeout: the link is up, but the node gave no usable answer in time.
 	SilentTimeout = "timeout"
-	// SilentUnsupported: the node is up, but runs a release that cannot report.
-	SilentUnsupported = "unsupported"
 )
 
 // NodeDetail is what gossip knows about a node, and what the node reports about itself.

@@ -24,7 +24,7 @@ func Internal(key []byte) bool { return len(key) > MaxKey }
 type Kind uint8
 
 const (
-	// Absent is the kind of the zero Record: never written. A seal or a takeover may store one that changed nothing.
+	// Absent is the kind of the zero Record: never written. A rewrite or a takeover may store one that changed nothing.
 	Absent Kind = iota
 	// Value holds a value.
 	Value

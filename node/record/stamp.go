@@ -48,7 +48,7 @@ func (s Stamp) Time() time.Time {
 }
 
 // Version identifies the last real mutation of a record. It is the operation id for dedupe and the
-// anti-entropy version; repair, seal and transfer do not change it. Zero: never written.
+// anti-entropy version; repair, rewrites and transfers do not change it. Zero: never written.
 type Version = Stamp
 
 // Ballot orders proposals for one key (CASPaxos, arXiv 1802.07000): by epoch first, then by stamp.

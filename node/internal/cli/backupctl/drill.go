@@ -123,7 +123,8 @@ func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endp
 		return DrillResult{}, err
 	}
 	result := DrillResult{
-		Snapshot: m.Snapshot, Cut: m.Cut, RecordCounts: restored.RecordCounts, Fetched: restored.Fetched, Log: restored.Log,
+		Snapshot: m.Snapshot, Cut: m.Cut, RecordCounts: restored.RecordCounts,
+		Fetched: restored.Fetched, Log: restored.Log,
 		Bytes: restored.bytes, RestoreSeconds: time.Since(began).Seconds(),
 	}
 	began = time.Now()

@@ -59,10 +59,12 @@ func Lost(c ring.Configuration, q ring.Quorum, gone, alive func(ring.NodeID) boo
 // ErrNotRecovered says that a partition is as it was.
 var ErrNotRecovered = errors.New("placement: not recovered")
 
-// Recover gives p, which is lost at configuration c, a configuration with the next recovery number, without being asked by anybody's
-// quorum: its members are next, and what any of survivors holds is at each of them that is one of them. The caller
-// answers for it that nobody of the others comes back meanwhile (DESIGN.md, "Recovery"). It returns the configuration once this
-// node has adopted it, durably, and has told everybody; errors wrap ErrNotRecovered, but those of ctx, after which nobody knows.
+// Recover gives p, which has lost its quorum at configuration c, a new configuration without any quorum's consent. Its
+// members are next, and those that are survivors get all that any survivor holds. The caller guarantees that none of
+// the missing members returns meanwhile; see "Recovery" in DESIGN.md.
+//
+// It returns the configuration once this node has stored and announced it. Errors wrap ErrNotRecovered, except those of
+// ctx, after which the outcome is unknown.
 func (m *Mover) Recover(ctx context.Context, p ring.Partition, c ring.Configuration, slot uint16, survivors, next []ring.NodeID) (ring.Configuration, error) {
 	epoch, ok := RecoveredEpoch(c.Epoch, slot)
 	if !ok || len(next) == 0 {

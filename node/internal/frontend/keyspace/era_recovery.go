@@ -33,7 +33,9 @@ func (k *Keyspace) SettleEra(backedUp record.Cutoff) error {
 		return replicas.Cover.MetJointly(c.Quorum, conf, heard.counts)
 	})
 	// A counted era removes every earlier write, so it must not be entered if the cluster may have served without it.
-	recovered := slices.ContainsFunc(confs, func(conf ring.Configuration) bool { return ring.Recoveries(conf.Epoch) > 0 })
+	recovered := slices.ContainsFunc(confs, func(conf ring.Configuration) bool {
+		return ring.Recoveries(conf.Epoch) > 0
+	})
 	usable := record.TimedEra(backedUp.Era) || !current && !recovered
 	k.update(c, func(s *flushState) {
 		settled := record.Cutoff{Era: max(s.Era, c.era())}

@@ -122,8 +122,8 @@ type Counters struct {
 	// Takeovers counts mutations that were sent to a further coordinator because the first was slow or gone.
 	// HedgesDenied counts the hedges and takeovers that the budget put off.
 	Takeovers, HedgesDenied atomic.Uint64
-	// DecidedByVotes counts the forwarded mutations that were answered from the replicas' votes, before their coordinator's
-	// reply.
+	// DecidedByVotes counts the forwarded mutations that were answered from the replicas' votes, before their
+	// coordinator's reply.
 	DecidedByVotes atomic.Uint64
 	// Yielded counts the late sets and deletes that have left a newer write in place.
 	Yielded atomic.Uint64

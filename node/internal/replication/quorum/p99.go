@@ -27,8 +27,8 @@ func latencyStep(d time.Duration) int {
 	return min(4*n+quarter, latencySteps-1)
 }
 
-// GetP99 returns a function that tells how long the slowest hundredth of the gets of this node's clients took, at least, since its last call;
-// ok=false: too few. It is for one goroutine; each call of GetP99 returns another.
+// GetP99 returns a function that reports a lower bound of the 99th percentile of this node's gets since its last call,
+// or false if there were too few. Each such function is for one goroutine.
 func (c *Coordinator) GetP99() func() (d time.Duration, ok bool) {
 	var seen [latencySteps]uint64
 	return func() (d time.Duration, ok bool) { return c.latencies.since(&seen) }

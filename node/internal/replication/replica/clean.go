@@ -162,22 +162,22 @@ func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte
 	return last, len(rows) > 0 || after != nil, nil
 }
 
-// MemberName is the Journal name of the highest recovery number at which this node was a member of a partition, and gave it away. There is none before the
-// first recovery.
+// MemberName is the name of the Journal entry that holds the recovery number at which this node last gave a partition
+// away. The entry does not exist before the partition's first recovery.
 func MemberName(p ring.Partition) string { return fmt.Sprintf("member/%d", p) }
 
-// noteMember notes, before p goes by next, that this node was a member at its recovery number, if it is none any more by next. It matters after a
-// recovery only: see leftBehind.
+// noteMember stores that entry if the configuration next removes this node from p by an ordinary move. See leftBehind.
 func (r *Replica) noteMember(p ring.Partition, next ring.Configuration) {
 	now, number := r.opts.Configurations.Configuration(p), ring.Recoveries(next.Epoch)
 	if number > 0 && number == ring.Recoveries(now.Epoch) && now.Has(r.opts.Self) && !next.Has(r.opts.Self) {
-		// Refused, what is here stays: that costs room, and nothing else.
+		// If this write fails, the records are kept, which only costs disk space.
 		r.opts.Journal.PutMeta(MemberName(p), binary.BigEndian.AppendUint32(nil, number), committed(func(error) {}))
 	}
 }
 
-// leftBehind reports whether what this node has of p, of which it is no member by c, is of before a recovery that went on without it:
-// somebody may want to look there for what was lost. It reads the disk.
+// leftBehind reports whether this node's records of p, which configuration c no longer gives it, date from before a
+// recovery that went on without it. They are then kept, because they may be the only copy of lost writes. It reads the
+// disk.
 func (r *Replica) leftBehind(p ring.Partition, c ring.Configuration) (bool, error) {
 	number := ring.Recoveries(c.Epoch)
 	if number == 0 {

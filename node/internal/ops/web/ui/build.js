@@ -53,7 +53,9 @@ if (process.argv.includes("--check")) {
   const names = new Set([...files.keys(), ...committed.keys()]);
   const stale = [...names].filter((name) => files.get(name) !== committed.get(name));
   if (stale.length > 0) {
-    console.error(`node/internal/ops/web/page is out of date (${stale.join(", ")}); run make console and commit the result`);
+    console.error(
+      `node/internal/ops/web/page is out of date (${stale.join(", ")}); run make console and commit the result`,
+    );
     process.exitCode = 1;
   }
 } else {

@@ -20,7 +20,6 @@ export function NodeFacts({ node, serving }: { node: NodeDetail; serving: boolea
           "Boot number": node.boot,
           [`Why ${report?.lifecycle?.state}`]: report?.lifecycle?.reason && <Prose text={report.lifecycle.reason} />,
           [report?.ready ? "Limitations" : "Not ready"]: report?.reasons && <Prose text={report.reasons.join("; ")} />,
-          Statistics: node.silent === "unsupported" && "This node's release does not report them. Upgrade it.",
           Settings: !serving && node.alive && "Shown by the console at this node's admin address",
         }}
       />

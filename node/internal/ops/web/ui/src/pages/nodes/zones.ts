@@ -27,7 +27,7 @@ export function zoneRings(held: Map<string, number[]>, nodes: NodeDetail[]): Zon
     .map(([id, partitions]): Owner => {
       const node = known.get(id);
       const state: NodeState = node ? stateOf(node) : { label: "Down", tone: "bad" };
-      const failing = state.tone === "bad" || (!node?.report && node?.silent !== "unsupported");
+      const failing = state.tone === "bad" || !node?.report;
       const look = failing ? "failing" : state.tone === "info" ? "changing" : "up";
       return { id, name: node?.name, partitions, zone: node?.zone ?? "", state, look };
     })

@@ -12,7 +12,7 @@ function nodes(list?: Nodes): Figure {
   const all = list?.nodes?.filter((node) => node.state !== "left");
   if (!all) return { label, value: none };
   const down = all.filter(({ alive, report }) => !alive && !report).length;
-  const silent = all.filter(({ alive, silent }) => alive && silent && silent !== "unsupported").length;
+  const silent = all.filter(({ alive, silent }) => alive && silent).length;
   const slow = all.filter((node) => node.slow).length;
   const unready = all.filter(({ report }) => report?.ready === false).length;
   const notes = Object.entries({ down, "not responding": silent, slow, "not ready": unready })
