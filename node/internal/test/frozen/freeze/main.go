@@ -28,6 +28,7 @@ const (
 	buckets             // and partitions that move
 	hibernation         // and continuous backup
 	tallies
+	quietPurges // the decisions of past moves are purged without a line in the log, as in builds after 0.7.0
 )
 
 // source is a build, and the cluster version at which it runs.

@@ -47,7 +47,7 @@ func killed(c *cluster) {
 		c.kai(nodes[2], "drain")
 		c.stop(nodes[2])
 		c.discard(nodes[2])
-		if c.version >= 4 {
+		if c.version >= 4 && !c.has(quietPurges) {
 			c.awaitLogged(stopped, "move_decisions_purged")
 		}
 	} else {
