@@ -290,7 +290,7 @@ func TestDataAtALiteralPathIsMoved(t *testing.T) {
 	}
 	setting := "KAI_DATA_DIR=" + dir + " "
 	refusal := fmt.Sprint(load(setting))
-	if err := says("there is data at the literal path").check(refusal); err != nil {
+	if err := says("stop the node, and move the data").check(refusal); err != nil {
 		t.Fatal(err)
 	}
 	_, command, _ := strings.Cut(refusal, "move the data: ")
@@ -299,5 +299,22 @@ func TestDataAtALiteralPathIsMoved(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil || load(setting) != nil {
 		t.Errorf("after %s: %v, and %v", command, err, load(setting))
+	}
+}
+
+func TestDataAtAmbiguousPaths(t *testing.T) {
+	t.Chdir(t.TempDir())
+	node := &fstest.MapFile{Data: []byte("{}")}
+	nodes := fstest.MapFS{"~nobody-here/node.json": node, "d/node.json": node, "d /node.json": node}
+	if err := os.CopyFS(".", nodes); err != nil {
+		t.Fatal(err)
+	}
+	absolute, _ := filepath.Abs("~nobody-here")
+	follow(t, []correction{
+		correct(says("set that path"), "KAI_DATA_DIR=~nobody-here", "KAI_DATA_DIR="+absolute),
+		correct(says("both hold data"), "KAI_DATA_DIR=d "),
+	})
+	if err := os.Rename("d ", "unused"); err != nil || load("KAI_DATA_DIR=d ") != nil {
+		t.Errorf("after the renaming: %v, and %v", err, load("KAI_DATA_DIR=d "))
 	}
 }

@@ -1,12 +1,10 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -105,8 +103,13 @@ func TestDataAtTheLiteralPathMustBeMoved(t *testing.T) {
 				t.Errorf("%q: %q, %v, %v", literal, c.DataDir, c.Warnings(), err)
 			}
 		}
-		if err := errors.Join(os.RemoveAll(home), os.MkdirAll(path, 0o700)); err != nil {
+		if err := os.RemoveAll(home); err != nil {
 			t.Fatal(err)
+		}
+		if path == "d" { // the other targets lack even their parents
+			if err := os.Mkdir(path, 0o700); err != nil {
+				t.Fatal(err)
+			}
 		}
 		write(t, filepath.Join(literal, "unrelated"), "")
 		resolves()
@@ -117,15 +120,27 @@ func TestDataAtTheLiteralPathMustBeMoved(t *testing.T) {
 		if !found {
 			t.Fatalf("%q holds a node: %v", literal, err)
 		}
-		if runtime.GOOS != "linux" { // mv lacks -T
-			continue
-		}
 		if out, err := exec.CommandContext(t.Context(), "sh", "-c", command).CombinedOutput(); err != nil {
 			t.Fatalf("%q: %v: %s", command, err, out)
 		}
 		if resolves(); !exists(filepath.Join(path, "node.json")) {
 			t.Errorf("%q has left %q empty", command, path)
 		}
+	}
+}
+
+func TestNoAdviceAboutAPathLosesData(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, "~/key", testKey)
+	write(t, "home/key", "another key")
+	_, err := Load(map[string]string{"KAI_BACKUP_KEY_FILE": "~/key", "HOME": "home"})
+	if text := fmt.Sprint(err); !strings.Contains(text, "both hold data") || strings.Contains(text, "mv ") {
+		t.Errorf("with two keys: %v", err)
+	}
+	write(t, "~no-such-user/node.json", "{}")
+	_, err = Load(map[string]string{"KAI_DATA_DIR": "~no-such-user"})
+	if !strings.Contains(fmt.Sprint(err), `/~no-such-user"; set that path`) {
+		t.Errorf("with data below an unknown home: %v", err)
 	}
 }
 

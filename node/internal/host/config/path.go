@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"path/filepath"
 	"strings"
 
 	"al.essio.dev/pkg/shellescape"
@@ -18,17 +19,34 @@ import (
 func (l *loader) path(variable, literal, fallback string, holdsData func(string) bool) string {
 	path, err := l.expand(cmp.Or(Clean(literal), fallback))
 	switch cause, fix := syntaxHint(path); {
+	case err != nil && holdsData(literal):
+		absolute, _ := filepath.Abs(literal) // it fails only without a working directory, where no data is found
+		l.rejectWith(variable, fmt.Sprintf("%v, but there is data at %q", err, absolute), "set that path")
 	case err != nil:
 		l.rejectWith(variable, err.Error(), "use an absolute path")
 	case holdsData(literal) && !sameFile(literal, path):
-		l.rejectWith(variable, fmt.Sprintf("means %q, but there is data at the literal path %q", path, literal),
-			"stop the node, and move the data: "+shellescape.QuoteCommand([]string{"mv", "-T", "--", literal, path}))
+		problem := fmt.Sprintf("means %q, but there is data at the literal path %q", path, literal)
+		if holdsData(path) {
+			l.rejectWith(variable, problem, "both hold data; rename the one that this node should not use")
+			break
+		}
+		l.rejectWith(variable, problem, "stop the node, and move the data: "+moveCommand(literal, path))
 	case cause != "" && !holdsData(path): // a name like that is real only if it is in use
 		l.rejectWith(variable, "is ambiguous: it "+cause, fix)
 	case path != literal:
 		l.warn(variable, fmt.Sprintf("using the path %q", path), "set exactly that path to confirm")
 	}
 	return path
+}
+
+// moveCommand returns a shell command that moves from to the path to, which may be an empty directory. mv would put
+// from inside that.
+func moveCommand(from, to string) string {
+	prepare := []string{"mkdir", "-p", "--", filepath.Dir(to)}
+	if exists(to) {
+		prepare = []string{"rmdir", "--", to}
+	}
+	return shellescape.QuoteCommand(prepare) + " && " + shellescape.QuoteCommand([]string{"mv", "--", from, to})
 }
 
 // pemPath resolves the path of a PEM file in place. It rejects, without showing it, PEM text that was set instead.
