@@ -29,11 +29,12 @@ func (n *node) refuseOldMembers(ctx context.Context) error {
 		// The old nodes may be those of a generation that has ended. Membership asks the bucket, and then decides.
 		return nil
 	}
-	return membership.Probe(ctx, membership.Options{
+	n.currentCluster, err = membership.Probe(ctx, membership.Options{
 		Cluster: cfg.Cluster, MinClusterVersion: uint8(upgrade.Oldest), Find: addresses(finder),
 		Advertise: cfg.GossipAddr(), Keys: keys.Keys, AcceptPlaintext: keys.AcceptPlaintext,
 		SendPlaintext: keys.SendPlaintext,
 	}, clusterID)
+	return err
 }
 
 // identify loads the node's identity and zone from the data directory, and chooses its name.
@@ -69,7 +70,7 @@ func (n *node) newMembership(parts member.Options) (*membership.Membership, erro
 	n.gossipIP = advertise.AddrPort().Addr().Unmap()
 	o := n.MembershipOptions(parts)
 	o.Bind, o.Sockets, o.Advertise = cfg.GossipListen.String(), n.opts.Listeners.Gossip, advertise.String()
-	o.Self.Name = n.name
+	o.Self.Name, o.Current = n.name, n.currentCluster
 	o.Store = n.WatchFounding(datadir.FoundingStore(cfg.DataDir))
 	o.Starts = datadir.StartsFile(cfg.DataDir)
 	if cfg.Discovery != "" {

@@ -66,6 +66,8 @@ type node struct {
 	metrics    *observe.Metrics
 	tracer     *observe.Tracer
 	gossipIP   netip.Addr // KAI_ADVERTISE as resolved at the start
+
+	currentCluster bool // see membership.Options.Current
 }
 
 // ErrSuperseded means that empty nodes resumed the cluster from its hibernation before this node could. Run has set the

@@ -19,7 +19,7 @@ type Options struct {
 	// Spans returns how many spans have ended, were exported, and failed to export.
 	Spans func() (ended, exported, failed uint64)
 	// Traces describes the exporter behind the global tracer provider.
-	Traces observe.Export
+	Traces TraceExport
 	// Identified is called once, when the node knows its identity and before it serves. An error ends Run.
 	Identified func(Self) error
 	// Ready is called once, when the node first becomes ready.
@@ -30,6 +30,9 @@ type Options struct {
 	// idle stop then omits optional work. It must not block, and must be safe for concurrent use.
 	ClientWaits func() bool
 }
+
+// TraceExport describes an exporter of spans.
+type TraceExport = observe.Export
 
 // Self describes a node for telemetry.
 type Self struct {

@@ -55,7 +55,7 @@ func (c *conn) askBulk() (a allowance, err error) {
 		return a, err
 	}
 	if string(line) == "ERROR" {
-		return a, fmt.Errorf("%s runs a release that is too old for this command; use its own kai", c.server.Addr)
+		return a, fmt.Errorf("%s runs a release that is too old for this command; use the kai of 0.7.0", c.server.Addr)
 	}
 	if _, err := fmt.Sscanf(string(line), "OK %d %d", &a.connections, &a.requests); err != nil {
 		return a, &ReplyError{string(line)}

@@ -79,8 +79,9 @@ func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) err
 	}
 	if err := m.options.checkRelease(id, node.Address(), told); err != nil {
 		m.members.update(id, func(o *member) { o.foreign = true })
-		// A node that has a link takes part in its cluster, and one stray node must not stop it.
-		if told.ClusterID != "" && m.standing.Load() != linked && (own != "" || !m.over(told.ClusterID)) {
+		// One stray node must not stop a node that has a link, or whose cluster is known to run without old nodes.
+		settled := m.options.Current || m.standing.Load() == linked
+		if told.ClusterID != "" && !settled && (own != "" || !m.over(told.ClusterID)) {
 			m.fail(err)
 		}
 		return err

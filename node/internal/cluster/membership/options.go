@@ -88,6 +88,8 @@ type Options struct {
 	Backup string
 	// MinClusterVersion is the cluster version that other nodes must support. See Probe.
 	MinClusterVersion uint8
+	// Current is the result of Probe. If it is true, a node that is too old never stops this one.
+	Current bool
 	// Cluster is the name of the cluster: nodes of another name are strangers.
 	Cluster string
 	// Keys encrypt gossip, each of 16, 24 or 32 bytes; none: it is not encrypted. The first one encrypts, all are understood. So a key is changed node

@@ -29,7 +29,7 @@ func (o *Options) checkRelease(id ring.NodeID, addr string, told meta) error {
 	if told.Versions.max >= o.MinClusterVersion {
 		return nil
 	}
-	return fmt.Errorf("node %s at %s runs release %q, which does not support cluster version %d; upgrade all nodes "+
+	return fmt.Errorf("node %s at %s runs release %q, which does not support cluster version %d; upgrade such nodes "+
 		"to 0.7.0 first, or stop all of them before you start this build: see docs/upgrading.md",
 		id, addr, told.Version, o.MinClusterVersion)
 }
@@ -39,42 +39,49 @@ func (o *Options) checkRelease(id ring.NodeID, addr string, told meta) error {
 // before it opens its data directory. Of o, it uses the name, the keys, Find, Advertise and Transport.
 //
 // Peers that do not answer are no error, because a whole cluster may be starting. Gossip refuses an old node that
-// appears later.
-func Probe(ctx context.Context, o Options, clusterID string) error {
+// appears later. current reports that a member runs without any old node. One that runs all the same is then a stray,
+// which the cluster has refused.
+func Probe(ctx context.Context, o Options, clusterID string) (current bool, refusal error) {
 	if o.Find == nil {
-		return nil
+		return false, nil
 	}
 	finding, cancel := context.WithTimeout(ctx, probeFind)
 	defer cancel()
 	seeds, _ := o.Find(finding) // discovery reports the error once the node runs
 	old := map[string]error{}   // by gossip address
-	o.askForMembers(ctx, seeds, func(_ string, live []*memberlist.Node) (done bool) {
-		old = o.tooOld(live, clusterID)
-		return true // one member knows all others
+	o.askForMembers(ctx, seeds, func(from string, live []*memberlist.Node) (done bool) {
+		listed, members := o.tooOld(live, clusterID)
+		if members == 0 || listed[from] != nil { // only a member that is new enough knows which nodes take part
+			maps.Copy(old, listed)
+			return false
+		}
+		old, current = listed, len(listed) == 0
+		return true
 	})
 
 	// Gossip takes seconds to notice a crash, so an old node counts only if it answers itself.
-	var refusal error
 	o.askForMembers(ctx, slices.Collect(maps.Keys(old)), func(from string, live []*memberlist.Node) (done bool) {
-		refusal = o.tooOld(live, clusterID)[from]
+		listed, _ := o.tooOld(live, clusterID)
+		refusal = listed[from]
 		return refusal != nil
 	})
-	return refusal
+	return current, refusal
 }
 
-// tooOld returns the refusals of the cluster's members among nodes, by gossip address.
-func (o *Options) tooOld(nodes []*memberlist.Node, clusterID string) map[string]error {
-	refusals := map[string]error{}
+// tooOld returns the refusals of the cluster's members among nodes, by gossip address, and counts all members.
+func (o *Options) tooOld(nodes []*memberlist.Node, clusterID string) (refusals map[string]error, members int) {
+	refusals = map[string]error{}
 	for _, n := range nodes {
 		told, err := parseMeta(n.Meta)
 		if err != nil || told.ClusterID == "" || clusterID != "" && told.ClusterID != clusterID {
 			continue
 		}
+		members++
 		if err := o.checkRelease(ring.NodeID(n.Name), n.Address(), told); err != nil {
 			refusals[n.Address()] = err
 		}
 	}
-	return refusals
+	return refusals, members
 }
 
 // askForMembers passes each node's list of live members to heard, one at a time, until that is done, all have answered

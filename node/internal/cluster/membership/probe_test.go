@@ -11,7 +11,7 @@ import (
 	"kai/node/internal/base/ring"
 )
 
-const upgradeStep = "upgrade all nodes to 0.7.0 first"
+const upgradeStep = "upgrade such nodes to 0.7.0 first"
 
 // supporting makes a node one of an earlier release, which admits every other.
 func supporting(version uint8) func(*Options) {
@@ -61,7 +61,7 @@ func TestProbe(t *testing.T) {
 				}
 				w.net.set(func() { w.seeds = w.seeds[:1] }) // the seed has to report the third node
 				began := time.Now()
-				err := Probe(t.Context(), w.options(4, nodeAddr(4), &disk{}, io.Discard), c.cluster)
+				_, err := Probe(t.Context(), w.options(4, nodeAddr(4), &disk{}, io.Discard), c.cluster)
 				if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), upgradeStep) {
 					t.Errorf("got %v", err)
 				}
@@ -81,8 +81,9 @@ func TestProbeOfAStoppedCluster(t *testing.T) {
 		w := newWorld(t, 1)
 		defer w.close()
 		w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3)}
-		if err := Probe(t.Context(), w.options(1, nodeAddr(1), &disk{}, io.Discard), ""); err != nil {
-			t.Error(err)
+		current, err := Probe(t.Context(), w.options(1, nodeAddr(1), &disk{}, io.Discard), "")
+		if current || err != nil {
+			t.Error(current, err)
 		}
 	})
 }
@@ -128,6 +129,37 @@ func TestRunningNodeRefusesAnOldMemberAndGoesOn(t *testing.T) {
 		admitted := func(n ring.NodeInfo) bool { return n.ID == stray.id && n.Alive }
 		if slices.ContainsFunc(current.View().Nodes, admitted) {
 			t.Errorf("the old node counts as alive: %+v", current.View())
+		}
+	})
+}
+
+// The stray node may be the first to answer, or the only one that gossip reaches at first.
+func TestStrayOldNodeDoesNotStopARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		defer w.close()
+		nodes := startEarlier(w, nil)
+		stray, restarted, survivor := nodes[0], nodes[1], nodes[2]
+		if err := survivor.Admit(nodeID(2), 1, 0); err != nil {
+			t.Fatal(err)
+		}
+		stray.crash()
+		restarted.crash()
+		time.Sleep(time.Minute)
+		w.net.set(func() { w.seeds = []string{nodeAddr(5), nodeAddr(3)} })
+		w.start(1, nodeAddr(5), stray.disk, supporting(5))
+		time.Sleep(10 * time.Second)
+		for range 20 {
+			o := w.options(2, nodeAddr(6), restarted.disk, io.Discard)
+			if current, err := Probe(t.Context(), o, survivor.cluster()); !current || err != nil {
+				t.Fatalf("the probe has returned %t and %v", current, err)
+			}
+		}
+		n := w.start(2, nodeAddr(6), restarted.disk, func(o *Options) { o.Current = true })
+		select {
+		case <-n.ended:
+			t.Errorf("the node has ended with %v", n.err)
+		case <-time.After(time.Minute):
 		}
 	})
 }
