@@ -32,13 +32,13 @@ func (r registry) prune(ctx context.Context, b *Bucket, now time.Time, retained 
 			}
 			for _, o := range obsolete {
 				if o != nil && o == g.founded && !old(o) {
-					break // a delayed claim has just written it, and loses to the seal
+					break // a delayed node has just registered again; the seal still overrules that
 				}
 				if err == nil && old(o) {
 					err = drop(ctx, b, o.Key)
 				}
 			}
-			return ifUnread(err)
+			return ignoreLost(err)
 		})
 		if err != nil {
 			return err
@@ -72,14 +72,15 @@ func (g *storedGeneration) obsolete(
 	}
 	// As long as the generation could be loaded again, its registration keeps a delayed node from
 	// bootstrapping it a second time.
-	loadable := g.number == 1 || start.Format != 0 && start.Snapshot == "" || snapshots[BaseOf(start.Snapshot)]
+	startedEmpty := g.number == 1 || start.Format != 0 && start.Snapshot == "" // Format is 0 without a registration
+	loadable := startedEmpty || snapshots[BaseOf(start.Snapshot)]
 	locked, err := g.endedLocked(ctx, b, end)
 	switch rest := append(slices.Clone(g.hibernations), g.locked); {
 	case err != nil:
 		return nil, err
 	case locked && (snapshots[BaseOf(end.Snapshot)] || loadable && g.number > 1):
 		return g.earlierHibernations(), nil // the rest goes together with the seal
-	case loadable || end.givesUpData(): // trace must find the latter
+	case loadable || end.givesUpData(): // the history of the data must still show where it was given up
 		return rest, nil
 	case locked:
 		return append([]*blob.ListObject{g.founded, g.sealed}, rest...), nil
@@ -99,8 +100,8 @@ func (g *storedGeneration) endedLocked(ctx context.Context, b *Bucket, end Seale
 	return l.Cluster == end.Cluster && path.Base(path.Dir(last.Key)) == hibernationName(l.Hibernation), err
 }
 
-// ifUnread returns err unless it says that an object is missing or damaged.
-func ifUnread(err error) error {
+// ignoreLost returns nil if err says that an object is missing or damaged, and otherwise err.
+func ignoreLost(err error) error {
 	if unread(err) {
 		return err
 	}

@@ -15,6 +15,10 @@ import (
 // The nodes of a snapshot share their progress through the bucket. Each publishes parts: small numbered documents that
 // list the partitions which it has finished. This file writes them, and parts.go reads those of all nodes. A partition
 // that no part lists is uploaded again, by another node or after a restart.
+//
+// A part may list a partition only once three things are in the bucket: its records, its locators, which index the keys
+// in them, and its table, which says where both are. t.pack uploads the first two, and t.tables the tables. A partition
+// that has not changed (built.kept) reuses all three from the previous snapshot.
 
 const (
 	// A node publishes a part after publishBytes of packs, or after publishEvery.
@@ -53,18 +57,22 @@ func (t *snapshotRun) publishIfDue(ctx context.Context, urgent bool) error {
 	if err := t.awaitExchange(); err != nil {
 		return err
 	}
+	sinceExchange := time.Since(t.lastExchange.at)
+	overdue := time.Since(t.lastPart) >= flushEvery || urgent && sinceExchange >= urgentFlushEvery
+	due := sinceExchange >= publishEvery || t.pack.bytes-t.lastExchange.bytes >= publishBytes
+	var err error
 	switch {
-	case urgent && time.Since(t.lastExchange.at) >= urgentFlushEvery, time.Since(t.lastPart) >= flushEvery:
-		if err := t.closePack(ctx); err != nil {
-			return err
-		}
-	case t.pack.bytes-t.lastExchange.bytes < publishBytes && time.Since(t.lastExchange.at) < publishEvery:
+	case overdue:
+		err = t.closePack(ctx)
+	case due:
+		err = t.writeLocators(ctx)
+	default:
 		return nil
-	default: // a partition with pending locators could not be listed in the next part either
-		if err := t.writeLocators(ctx); err != nil {
-			return err
-		}
 	}
+	if err != nil {
+		return err
+	}
+	// In an urgent snapshot, this node must know soon which partitions the others have left to it.
 	t.startExchange(ctx, urgent)
 	return nil
 }
@@ -98,7 +106,8 @@ func (t *snapshotRun) startExchange(ctx context.Context, readOthers bool) {
 		n = len(t.ready)
 	}
 	ready := t.ready[:n]
-	if t.ready = slices.Clone(t.ready[n:]); n > 0 {
+	t.ready = slices.Clone(t.ready[n:])
+	if len(ready) > 0 {
 		t.lastPart = t.lastExchange.at
 	}
 	for _, b := range ready {

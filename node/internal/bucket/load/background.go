@@ -35,7 +35,7 @@ type Background struct {
 
 	// start sets these before loading becomes true.
 	o          Options
-	deferral   deferral
+	deferral   deferral         // what the node has stored so that a restart can continue the load
 	partitions []ring.Partition // that this node loads
 	loading    atomic.Bool
 
@@ -73,15 +73,20 @@ func (b *Background) start(o Options, d deferral) error {
 
 // enableLookups lets lookups read the snapshot m. prepared decides which of its records count, as it does for the load.
 func (b *Background) enableLookups(m *backup.Manifest, prepared *attempt) {
-	prepared.everywhere = true // the replica itself ends the load of a partition that has moved away
+	// The load skips partitions that have moved away. Lookups need not check that, because the replica does.
+	prepared.everywhere = true
 	if prepared.Tail != nil {
-		// A blocking load skips the keys that the log's tail has stored. Lookups must not: a read that found no local
+		// The load also skips the keys that the log's tail has stored. Lookups must not: a read that found no local
 		// record a moment earlier would take the key for absent. The replica prefers local records anyway.
 		tail := *prepared.Tail
-		tail.Stored, prepared.Tail = func(ring.Partition, uint64, []byte) bool { return false }, &tail
+		tail.Stored = func(ring.Partition, uint64, []byte) bool { return false }
+		prepared.Tail = &tail
 	}
-	b.leaves.Store(newLeaves(b.download.cached(b.o.Quarantine.o.Bucket), m, prepared, prepared.sortBytes/2))
-	context.AfterFunc(b.lookupCtx, b.leaves.Load().indexes.close)
+	bucket := b.download.cached(b.o.Quarantine.o.Bucket) // it reads the local copy where that is complete
+	cacheBytes := prepared.sortBytes / 2
+	l := newLeaves(bucket, m, prepared, cacheBytes)
+	b.leaves.Store(l)
+	context.AfterFunc(b.lookupCtx, l.indexes.close)
 	close(b.lookupsEnabled)
 }
 

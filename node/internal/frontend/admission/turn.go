@@ -16,6 +16,9 @@ import (
 //     operations to Execute again, with their results.
 //  3. resume runs deferred mutations in turns: small groups that are admitted like a bulk write of the bytes that they
 //     read. Deferred gets are simply repeated.
+//
+// Two limits tell the coordinator what a repeated operation may read. For a mutation, s.grant is the largest stored
+// value that it may replace. For a get, s.meter accepts a value if it fits in the reply memory that is reserved.
 
 // turnBytes bounds the stored values that the mutations of one turn read, unless it has only one.
 const turnBytes = 1 << 20
@@ -36,20 +39,25 @@ func lacksMemory(results []record.Result) bool {
 // deferLarge defers the operations that were refused for the size of their values. The first of a group is executed
 // instead, after a wait for memory, so that the connection always advances. It returns the time that this took.
 func (s *admitted) deferLarge(ops []record.Op, results []record.Result) time.Duration {
-	s.meter.refused = false
-	size := int64(results[0].Number)
-	switch first := markDeferred(ops, results); {
-	case first != 0: // the first operation has its result
-		return 0
-	case ops[0].Mutates():
+	s.meter.refused = false          // the refusals are handled here
+	size := int64(results[0].Number) // read first, because markDeferred clears it for a get
+	if markDeferred(ops, results) != 0 {
+		return 0 // the first operation has its result
+	}
+	if ops[0].Mutates() {
 		return s.mutateInTurn(ops, results)
 	}
-	// The first operation is a get. Once its size is reserved, the meter lets its value pass even if that has grown.
+	return s.repeatGet(ops, results, size)
+}
+
+// repeatGet executes the first operation again, once reply memory is reserved for a value of that size.
+func (s *admitted) repeatGet(ops []record.Op, results []record.Result, size int64) time.Duration {
 	arrived := time.Now()
 	if !s.reserveReplies(results, size, arrived) {
 		return s.refuse(causeReplies, results[:session.DeferredLen(results)], arrived)
 	}
-	s.meter.force, results[0] = true, record.Result{}
+	results[0] = record.Result{}
+	s.meter.force = true // accept the value even if it has grown meanwhile
 	took := time.Since(arrived) + s.inner.Execute(ops[:1], results[:1])
 	s.meter.force = false
 	return took
@@ -80,7 +88,8 @@ func markDeferred(ops []record.Op, results []record.Result) (first int) {
 }
 
 // resume continues a group that an earlier Execute has deferred. It executes one turn of mutations, or else the
-// operations before the first such mutation. The rest stays deferred.
+// operations before the first such mutation. The rest stays deferred. It is not inlined, to keep the stack of ordinary
+// requests small.
 //
 //go:noinline
 func (s *admitted) resume(ops []record.Op, results []record.Result) time.Duration {
@@ -105,11 +114,12 @@ func (s *admitted) mutateInTurn(ops []record.Op, results []record.Result) (took 
 			return took + s.refuse(causeReplies, results[:t.n], arrived)
 		}
 		clear(results[:t.n])
-		s.grant, s.meter.held = int(t.largest), t.returned
+		s.grant = int(t.largest)
+		s.meter.held = t.returned // the values that its gats will return count as held already
 		took += s.admit(causeWrites, t.bytes, ops[:t.n], results[:t.n], arrived)
 		s.grant = 0
 		markDeferred(ops[:t.n], results[:t.n])
-		s.meter.settle(results[:t.n])
+		s.meter.settle(results[:t.n]) // returns the reply memory that the results do not need
 	}
 	return took
 }

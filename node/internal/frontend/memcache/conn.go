@@ -22,10 +22,10 @@ type conn struct {
 	profile profile  // for stats conns; guarded by Server.mu
 
 	// The request that is being read and answered.
-	*work // nil while idle
-	parser
-	long  *longGet // nil unless a line longer than maxLine is being read or answered
-	group groupMode
+	*work           // its buffers: the input (in), the parsed batch (entries, ops) and the replies (out); nil while idle
+	parser          // the protocol, and what the next command still needs
+	long   *longGet // nil unless a line longer than maxLine is being read or answered
+	group  groupMode
 	// from is where in out the reply to a retrieval begins. It is negative once some of that has been written.
 	from int
 	// expect estimates the bytes of a value that a get will return: see getLimit.
@@ -63,8 +63,8 @@ type conn struct {
 // features records what the client has used so far, which changes how its later commands are treated.
 type features struct {
 	noreply     bool // a noreply operation: the client may close without reading, and still expects it to be applied
-	followUp    bool // a command that may need a claim
-	quorumReads bool // kai_bulk: every read asks a quorum; measure also sets it for its own read
+	followUp    bool // a command that may need a second operation; see followup.go
+	quorumReads bool // every read must ask a quorum, as after kai_bulk
 	// failedMultiGet: a key of the current binary multi-get has failed, and libmemcached drops the replies behind it.
 	failedMultiGet bool
 }
@@ -82,6 +82,7 @@ const keptEach = 1 << 10
 
 // releaseValues frees the session's last results if they are large, so that an idle client does not pin them.
 func (c *conn) releaseValues() {
+	// A value of direct bytes or more is sent without a copy. With many connections, even small ones add up.
 	large := c.held >= direct || c.held > 0 && c.server.memory.crowded()
 	if large && c.session != nil { // there is none if every command was refused
 		c.session.Release()
@@ -91,7 +92,7 @@ func (c *conn) releaseValues() {
 
 // flush writes the reply buffer. It reports false when the client is gone.
 func (c *conn) flush() bool {
-	if len(c.out) == 0 || c.slot.deferReply {
+	if len(c.out) == 0 || c.slot.deferReply { // a write could block while others wait for the read buffer
 		c.addCounts()
 		return true
 	}
@@ -101,6 +102,7 @@ func (c *conn) flush() bool {
 	return ok
 }
 
+// write sends b, and adds the connection's counts to the server's.
 func (c *conn) write(b []byte) bool {
 	c.reportReply()
 	c.beforeWrite(len(b))
@@ -111,7 +113,8 @@ func (c *conn) write(b []byte) bool {
 	return err == nil || c.survives(err)
 }
 
-// writeWith writes the reply buffer and v behind it, without copying v.
+// writeWith sends the reply buffer and v behind it, without copying v. The rest of the reply follows, so it leaves the
+// counts to the next flush.
 func (c *conn) writeWith(v []byte) bool {
 	c.reportReply()
 	c.beforeWrite(len(c.out) + len(v))
@@ -173,6 +176,7 @@ func (c *conn) op(op record.Op, e entry) {
 	if !c.startup.storeStarted {
 		c.awaitStore()
 	}
+	// After a failed read of its key, a set runs as an add, so that it cannot replace the value; see failed_read.go.
 	if op.Kind == record.Set && !e.noreply && c.mayOnlyCreate(op.Key) {
 		op.Kind, e.onlyCreates = record.Add, true
 	}

@@ -59,7 +59,8 @@ type Clients interface {
 	OnlyNoreply()
 	// NoreplyOpen reports whether clients have used noreply, and the port has not ended. It must not block.
 	NoreplyOpen() bool
-	// EndNoreply ends the port as soon as NoreplyOpen is true. It does not wait, and may be called repeatedly.
+	// EndNoreply closes the client port if any client has used noreply, or as soon as one does. Such a client would not
+	// notice refused writes. It does not wait, and may be called repeatedly.
 	EndNoreply()
 }
 
@@ -100,12 +101,16 @@ type Replica interface {
 
 // Gate makes the local replica refuse writes. *seal.Seal implements it.
 type Gate interface {
-	// Freeze lasts until the node exits. Suspend is for a hibernation, and lasts until Resume.
+	// Freeze refuses writes until the node exits. Writes that were admitted before get the grace period to finish.
 	Freeze(ctx context.Context, grace time.Duration) error
+	// Suspend is like Freeze for the hibernation with that number, but also refuses reads, and lasts until Resume.
 	Suspend(ctx context.Context, number uint32, grace time.Duration) error
 	Resume(ctx context.Context, number uint32) error
+	// Suspended returns the hibernation for which the node is suspended, or 0, and whether that would survive a crash.
 	Suspended() (number uint32, durable bool)
+	// Locked reports whether the suspension is stored in the form that no release resumes without asking the bucket.
 	Locked() bool
+	// Ended reports whether the node knows that its generation is sealed, so that it never votes again.
 	Ended() bool
 }
 
@@ -135,8 +140,8 @@ type Topology interface {
 	Informed() bool
 }
 
-// Snapshots takes the final snapshot of a stop. In its methods, turn returns how long the work must stall before this
-// node takes over a partition.
+// Snapshots takes the final snapshot of a stop. The stopping nodes share that work. For each partition, turn returns
+// how long this node waits for progress by the others before it handles the partition itself: 0 for its own share.
 type Snapshots interface {
 	// Probe checks that the bucket can be written.
 	Probe(context.Context) error
@@ -158,9 +163,10 @@ type Snapshots interface {
 
 // Log is the continuous backup.
 type Log interface {
-	// Tail uploads what the log lacks, and records a hibernation that resumes from it. The error is backup.ErrDamaged
-	// if the snapshot that the log extends is, whether or not the tail was recorded. After a success, base is the
-	// snapshot that this node has verified. Another node's tail may have been recorded first.
+	// Tail hibernates from the log: it uploads the writes that the log lacks, and records in the bucket that the
+	// cluster resumes from a snapshot and the log after it. It returns that snapshot, which it has verified. The first
+	// node to finish decides what is recorded. If the snapshot is damaged, the error is backup.ErrDamaged, even if the
+	// record exists.
 	Tail(context.Context, Tail) (base string, err error)
 	// Finish uploads the records of the frozen replica that the log may lack.
 	Finish(context.Context) (records int, err error)
