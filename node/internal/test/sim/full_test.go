@@ -42,17 +42,19 @@ func (r *rollout) awaitRoom(through int) error {
 	return r.serves(through)
 }
 
-// replace starts a node, and drains and stops an old one. The drain begins at once. Otherwise the planner may give the
-// successor the place of another full node, and since these disks stay full, nobody could take the old node's.
+// replace starts a node, and then drains and stops an old one.
 func (r *rollout) replace(old, successor int) error {
 	r.join(successor)
-	if !r.until(settleWithin, func() bool { return r.nodes[old].current().Drain.SetDrain(true, false) == nil }) {
-		return errors.New(movesBlocked)
-	}
 	if err := r.ready(successor, settleWithin); err != nil {
 		return err
 	}
-	if !r.until(settleWithin, func() bool { return r.held(old) == 0 }) {
+	return r.remove(old)
+}
+
+// remove drains and stops a node.
+func (r *rollout) remove(old int) error {
+	draining := func() bool { return r.nodes[old].current().Drain.SetDrain(true, false) == nil }
+	if !r.until(settleWithin, draining) || !r.until(settleWithin, func() bool { return r.held(old) == 0 }) {
 		return errors.New(movesBlocked)
 	}
 	return r.terminate(old).Err
@@ -78,8 +80,27 @@ func playRolloutOfFullDisks(seed uint64) error {
 	for i := range 3 {
 		r.fill(2 - i)
 	}
-	for i := range 3 {
-		if err := r.replace(i, 3+i); err != nil {
+	if err := r.replace(0, 3); err != nil {
+		return err
+	}
+	// Node 4 may take node 2's place before the drain of node 1 begins, because that gives a partition a write quorum
+	// with room. Node 2 stays full, so only the next new node can then take node 1's.
+	err := r.replace(1, 4)
+	relievedOther := func(c ring.Configuration) bool {
+		return !c.Has(nodeID(1)) || len(c.Next) == 0 && c.Has(nodeID(4)) && !c.Has(nodeID(2))
+	}
+	waits := err != nil && r.held(1) > 0
+	for _, c := range r.newestOf() {
+		waits = waits && relievedOther(c)
+	}
+	if err != nil && !waits {
+		return err
+	}
+	if err := r.replace(2, 5); err != nil {
+		return err
+	}
+	if waits {
+		if err := r.remove(1); err != nil {
 			return err
 		}
 	}
