@@ -95,32 +95,34 @@ func normalFrames(frames []frame) []frame {
 }
 
 // binaryEdges are requests that the random conversations do not make.
-var binaryEdges = []string{
-	requests(frame{opcode: opNoop}, frame{opcode: opVersion}, frame{opcode: 0x07}, frame{opcode: opNoop}),
-	requests(frame{opcode: 0x7f, value: "discarded"}, frame{opcode: 0x20}, frame{opcode: opNoop}),
-	requests(frame{opcode: opSASLAuth, key: "PLAIN", value: "\x00user\x00secret"}, frame{opcode: opNoop}),
-	requests(setFrame(opSet, " \r\n\x00", ""), frame{opcode: opGetKQ, key: " \r\n\x00"}),
-	requests(setFrame(opSet, longKey[1:], "1"), frame{opcode: opGet, key: longKey[1:]}),
-	requests(setFrame(opSet, "a", strings.Repeat("x", 70_000)), frame{opcode: opGetKQ, key: "a"}),
-	requests(setFrame(opSetQ, "b", strings.Repeat("x", 3_000_000)), frame{opcode: opNoop}),
-	requests(frame{opcode: opStat, key: "nosuch"}, frame{opcode: opStat, key: "reset"}),
-	requests(frame{opcode: opStat, key: "detail off"}, frame{opcode: opStat, key: "sizes"}),
-	requests(setFrame(opSet, "a", "1"), frame{opcode: opFlushQ}, frame{opcode: opGet, key: "a"}),
-	requests(setFrame(opSet, "a", "1"), frame{opcode: opFlush, extras: words(0)}, frame{opcode: opGet, key: "a"}),
-	// Each of these ends the connection.
-	requests(frame{opcode: opGet, key: longKey}),
-	requests(frame{opcode: opGet}),
-	requests(frame{opcode: opGet, key: "a", extras: words(0)}),
-	requests(frame{opcode: opSet, key: "a", value: "1"}),
-	requests(frame{opcode: opDelete, key: "a", value: "1"}),
-	requests(frame{opcode: opNoop, key: "a"}),
-	requests(frame{opcode: opFlush, extras: words(0, 0)}),
-	"\x80\x00\x00\x02" + words(0, 1, 0, 0, 0) + "ab", // a key that is longer than the body
+func binaryEdges() []string {
+	return []string{
+		requests(frame{opcode: opNoop}, frame{opcode: opVersion}, frame{opcode: 0x07}, frame{opcode: opNoop}),
+		requests(frame{opcode: 0x7f, value: "discarded"}, frame{opcode: 0x20}, frame{opcode: opNoop}),
+		requests(frame{opcode: opSASLAuth, key: "PLAIN", value: "\x00user\x00secret"}, frame{opcode: opNoop}),
+		requests(setFrame(opSet, " \r\n\x00", ""), frame{opcode: opGetKQ, key: " \r\n\x00"}),
+		requests(setFrame(opSet, longKey[1:], "1"), frame{opcode: opGet, key: longKey[1:]}),
+		requests(setFrame(opSet, "a", strings.Repeat("x", 70_000)), frame{opcode: opGetKQ, key: "a"}),
+		requests(setFrame(opSetQ, "b", strings.Repeat("x", 3_000_000)), frame{opcode: opNoop}),
+		requests(frame{opcode: opStat, key: "nosuch"}, frame{opcode: opStat, key: "reset"}),
+		requests(frame{opcode: opStat, key: "detail off"}, frame{opcode: opStat, key: "sizes"}),
+		requests(setFrame(opSet, "a", "1"), frame{opcode: opFlushQ}, frame{opcode: opGet, key: "a"}),
+		requests(setFrame(opSet, "a", "1"), frame{opcode: opFlush, extras: words(0)}, frame{opcode: opGet, key: "a"}),
+		// Each of these ends the connection.
+		requests(frame{opcode: opGet, key: longKey}),
+		requests(frame{opcode: opGet}),
+		requests(frame{opcode: opGet, key: "a", extras: words(0)}),
+		requests(frame{opcode: opSet, key: "a", value: "1"}),
+		requests(frame{opcode: opDelete, key: "a", value: "1"}),
+		requests(frame{opcode: opNoop, key: "a"}),
+		requests(frame{opcode: opFlush, extras: words(0, 0)}),
+		"\x80\x00\x00\x02" + words(0, 1, 0, 0, 0) + "ab", // a key that is longer than the body
+	}
 }
 
 func TestBinarySameAsMemcached(t *testing.T) {
 	theirs, ours := memcached(t), compared(t)
-	for _, in := range binaryEdges {
+	for _, in := range binaryEdges() {
 		got, want := normalFrames(talkBinary(t, ours, in)), normalFrames(talkBinary(t, theirs, in))
 		if len(got) == 0 || !slices.Equal(got, want) {
 			t.Errorf("sent %.200q\n     kai %.200q\nmemcached %.200q", in, fmt.Sprint(got), fmt.Sprint(want))

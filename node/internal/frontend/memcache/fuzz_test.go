@@ -119,7 +119,7 @@ func FuzzConnection(f *testing.F) {
 			f.Add([]byte(d.in), uint16(1))
 		}
 	}
-	for _, c := range metaCases {
+	for _, c := range metaCases() {
 		if len(c.in) < 10_000 {
 			f.Add([]byte(lines(c.in)), uint16(4))
 		}
@@ -205,7 +205,7 @@ func request(rnd *rand.Rand) (string, int) {
 // FuzzBinary is FuzzConnection for the binary protocol.
 func FuzzBinary(f *testing.F) {
 	rnd := rand.New(rand.NewPCG(1, 1))
-	for i, in := range binaryEdges {
+	for i, in := range binaryEdges() {
 		if len(in) < 10_000 {
 			f.Add([]byte(in[1:]), uint16(i))
 		}

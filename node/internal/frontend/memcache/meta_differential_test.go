@@ -51,62 +51,64 @@ type metaCase struct {
 	current       bool // memcached 1.6.18 answers otherwise
 }
 
-var metaCases = []metaCase{
-	{name: "no-op", in: "mn;mn", out: "MN;MN"},
-	{name: "get", in: "ms a 2 F5 T100;hi;mg a;mg a v;mg a s v f t c k Oo;mg a Pp Ll u;mg b v;get a",
-		out: "HD;HD;VA 2;hi;VA 2 s2 f5 t100 cN ka Oo;hi;HD;EN;VALUE a 5 2;hi;END"},
-	{name: "a miss repeats the key and the opaque", in: "mg a s k Oo c", out: "EN ka Oo", current: true},
-	{name: "quiet", in: "mg a q v;ms a 1 q;1;mg a q v;ms a 1 q ME Oo;2;ma a q v;md a q;mn",
-		out: "VA 1;1;NS Oo;MN"},
-	{name: "quiet failures", in: "md a q;ma a q;ms a 1 q C9;1;mn", out: "NF;NF;NF;MN", current: true},
-	{name: "base64", in: "ms YQ== 1 b k;1;mg YQ== b k v;get a;md YQ== b k;mg a",
-		out: "HD kYQ== b;VA 1 kYQ== b;1;VALUE a 0 1;1;END;HD kYQ== b;EN"},
-	{name: "a key of separators", in: "ms IA0KAA== 1 b;1;mg IA0KAA== k b v;md IA0KAA== b",
-		out: "HD;VA 1 kIA0KAA== b;1;HD"},
-	{name: "modes", in: "ms a 1 MR;1;ms a 1 MA;1;ms a 1 ME F3;2;ms a 1 ME;x;ms a 1 MA F4;3;ms a 1 MP;1;mg a v f;" +
-		"ms a 1 MR;r;ms a 1 MS;s;ms a 1 Mx;x;mg a v f",
-		out: "NS;NS;HD;NS;HD;HD;VA 3 f3;123;HD;HD;CLIENT_ERROR invalid mode for ms M token;VA 1 f0;s"},
-	{name: "append creates", in: "ms a 1 MA N100 F2 s;1;ms a 2 MP N900 s;23;mg a v t f",
-		out: "HD s1;HD s3;VA 3 t100 f2;231", current: true},
-	{name: "touch", in: "ms a 1;1;mg a t T100 v;mg a T900 t;mg a T0;mg a t;mg a T-1;mg a",
-		out: "HD;VA 1 t-1;1;HD t900;HD;HD t-1;HD;EN"},
-	{name: "wrong tokens", in: "ms a 1;1;ms a 1 C999999999 c;2;ms a 1 MA C999999999;2;md a C0;ma a C999999999;mg a v",
-		out: "HD;EX c0;EX;EX;EX;VA 1;1"},
-	{name: "chosen tokens", in: "ms a 1 E#7 c;1;ms a 1 C#6;2;ma a C#7 E#8 v;ms a 1 MA C#8 E#7;0;md a C#7;" +
-		"mg a N0 E#7 c;md a I E#6;ms a 1 C#6;3;ma b N0 E#7 c",
-		out: "HD c#7;EX;VA 1;2;HD;HD;HD c#7 W;HD;HD;HD c#7", current: true},
-	{name: "get if changed", in: "ms a 1 E#7;1;mg a v C#7 s;mg a v C#6", out: "HD;HD s1;VA 1;1", current: true},
-	{name: "vivify", in: "mg a s N100 t v;mg a N900 t v;mg a;ms a 1;1;mg a N100 t v",
-		out: "VA 0 s0 t100 W;;VA 0 t100 Z;;HD Z;HD;VA 1 t-1;1"},
-	{name: "a vivified key is visible behind its mg", in: "mg a;mg a N0;mg a;get a;ms a 1;1;mg a v",
-		out: "EN;HD W;HD Z;VALUE a 0 0;;END;HD;VA 1;1"},
-	{name: "recache", in: "ms a 1 T100;1;mg a R10;mg a T900 R500;mg a R500 T100;mg a R500;mg a R500;ms b 1;1;mg b R500",
-		out: "HD;HD;HD;HD;HD W;HD Z;HD;HD"},
-	{name: "invalidate", in: "ms a 1;1;md a I T100;get a;mg a v t;mg a v;md a I;mg a;ms a 1;2;mg a;md b I",
-		out: "HD;HD;VALUE a 0 1;1;END;VA 1 t100 X W;1;VA 1 Z X;1;HD;HD X W;HD;HD;NF"},
-	{name: "a write with an old token is stale",
-		in:  "ms a 1;0;ms a 1 T100;1;ms a 1 I C1;2;mg a v t;ms a 1 I C1;3;mg a v",
-		out: "HD;HD;HD;VA 1 t100 X W;2;HD;VA 1 Z X;3"},
-	{name: "empty", in: "ms a 1 F3 E#7;1;md a x;mg a s f c;ms a 1;1;md a x I F4 T100;mg a s f t",
-		out: "HD;HD;HD s0 f0 c#7;HD;HD;HD s0 f4 t100 X W", current: true},
-	{name: "arithmetic", in: "ma a;ma a N100 J9 v t;ma a v;ma a MD D3 v c;ma a M- D99 v;ma a M+ T900 t;ma a MI v k Oo",
-		out: "NF;VA 1 t100;9;VA 2;10;VA 1 cN;7;VA 1;0;HD t900;VA 1 ka Oo;2"},
-	{name: "arithmetic errors", in: "ms a 1;x;ma a;ma a Mx;ma a Dx;ma a v v",
-		out: "HD;CLIENT_ERROR cannot increment or decrement non-numeric value;" +
-			"CLIENT_ERROR invalid mode for ma M token;CLIENT_ERROR invalid or duplicate flag;" +
-			"CLIENT_ERROR invalid or duplicate flag"},
-	{name: "debug", in: "me a;ms a 1 T100;1;me a", out: "EN;HD;ME a exp=100 cas=N", current: true},
-	{name: "bad flags", in: "mg a v v;mg a Y;mg a Tx;mg = b;ms a 2 Cx;mn;mg a O" + strings.Repeat("o", 33),
-		out: "CLIENT_ERROR duplicate flag;CLIENT_ERROR invalid flag;CLIENT_ERROR bad token in command line format;" +
-			"CLIENT_ERROR error decoding key;CLIENT_ERROR bad token in command line format;" +
-			"CLIENT_ERROR opaque token too long"},
-	{name: "bad lines", in: "mg;md;ma;me;mg " + longKey + ";ms " + longKey + " 2;mn;ms a 2 Fx;mn",
-		out: strings.Repeat(";CLIENT_ERROR bad command line format", 7)[1:], current: true},
-	{name: "too many flags", in: "mg a" + strings.Repeat(" v", 19), out: "CLIENT_ERROR options flags are too long"},
-	{name: "too large", in: "ms a 3000000 q;" + strings.Repeat("x", 3000000) + ";mn",
-		out: "SERVER_ERROR object too large for cache;MN"},
-	{name: "large", in: "ms a 70000;" + strings.Repeat("x", 70000) + ";mg a v;mn",
-		out: "HD;VA 70000;" + strings.Repeat("x", 70000) + ";MN"},
+func metaCases() []metaCase {
+	return []metaCase{
+		{name: "no-op", in: "mn;mn", out: "MN;MN"},
+		{name: "get", in: "ms a 2 F5 T100;hi;mg a;mg a v;mg a s v f t c k Oo;mg a Pp Ll u;mg b v;get a",
+			out: "HD;HD;VA 2;hi;VA 2 s2 f5 t100 cN ka Oo;hi;HD;EN;VALUE a 5 2;hi;END"},
+		{name: "a miss repeats the key and the opaque", in: "mg a s k Oo c", out: "EN ka Oo", current: true},
+		{name: "quiet", in: "mg a q v;ms a 1 q;1;mg a q v;ms a 1 q ME Oo;2;ma a q v;md a q;mn",
+			out: "VA 1;1;NS Oo;MN"},
+		{name: "quiet failures", in: "md a q;ma a q;ms a 1 q C9;1;mn", out: "NF;NF;NF;MN", current: true},
+		{name: "base64", in: "ms YQ== 1 b k;1;mg YQ== b k v;get a;md YQ== b k;mg a",
+			out: "HD kYQ== b;VA 1 kYQ== b;1;VALUE a 0 1;1;END;HD kYQ== b;EN"},
+		{name: "a key of separators", in: "ms IA0KAA== 1 b;1;mg IA0KAA== k b v;md IA0KAA== b",
+			out: "HD;VA 1 kIA0KAA== b;1;HD"},
+		{name: "modes", in: "ms a 1 MR;1;ms a 1 MA;1;ms a 1 ME F3;2;ms a 1 ME;x;ms a 1 MA F4;3;ms a 1 MP;1;mg a v f;" +
+			"ms a 1 MR;r;ms a 1 MS;s;ms a 1 Mx;x;mg a v f",
+			out: "NS;NS;HD;NS;HD;HD;VA 3 f3;123;HD;HD;CLIENT_ERROR invalid mode for ms M token;VA 1 f0;s"},
+		{name: "append creates", in: "ms a 1 MA N100 F2 s;1;ms a 2 MP N900 s;23;mg a v t f",
+			out: "HD s1;HD s3;VA 3 t100 f2;231", current: true},
+		{name: "touch", in: "ms a 1;1;mg a t T100 v;mg a T900 t;mg a T0;mg a t;mg a T-1;mg a",
+			out: "HD;VA 1 t-1;1;HD t900;HD;HD t-1;HD;EN"},
+		{name: "wrong tokens", in: "ms a 1;1;ms a 1 C999999999 c;2;ms a 1 MA C999999999;2;md a C0;ma a C999999999;mg a v",
+			out: "HD;EX c0;EX;EX;EX;VA 1;1"},
+		{name: "chosen tokens", in: "ms a 1 E#7 c;1;ms a 1 C#6;2;ma a C#7 E#8 v;ms a 1 MA C#8 E#7;0;md a C#7;" +
+			"mg a N0 E#7 c;md a I E#6;ms a 1 C#6;3;ma b N0 E#7 c",
+			out: "HD c#7;EX;VA 1;2;HD;HD;HD c#7 W;HD;HD;HD c#7", current: true},
+		{name: "get if changed", in: "ms a 1 E#7;1;mg a v C#7 s;mg a v C#6", out: "HD;HD s1;VA 1;1", current: true},
+		{name: "vivify", in: "mg a s N100 t v;mg a N900 t v;mg a;ms a 1;1;mg a N100 t v",
+			out: "VA 0 s0 t100 W;;VA 0 t100 Z;;HD Z;HD;VA 1 t-1;1"},
+		{name: "a vivified key is visible behind its mg", in: "mg a;mg a N0;mg a;get a;ms a 1;1;mg a v",
+			out: "EN;HD W;HD Z;VALUE a 0 0;;END;HD;VA 1;1"},
+		{name: "recache", in: "ms a 1 T100;1;mg a R10;mg a T900 R500;mg a R500 T100;mg a R500;mg a R500;ms b 1;1;mg b R500",
+			out: "HD;HD;HD;HD;HD W;HD Z;HD;HD"},
+		{name: "invalidate", in: "ms a 1;1;md a I T100;get a;mg a v t;mg a v;md a I;mg a;ms a 1;2;mg a;md b I",
+			out: "HD;HD;VALUE a 0 1;1;END;VA 1 t100 X W;1;VA 1 Z X;1;HD;HD X W;HD;HD;NF"},
+		{name: "a write with an old token is stale",
+			in:  "ms a 1;0;ms a 1 T100;1;ms a 1 I C1;2;mg a v t;ms a 1 I C1;3;mg a v",
+			out: "HD;HD;HD;VA 1 t100 X W;2;HD;VA 1 Z X;3"},
+		{name: "empty", in: "ms a 1 F3 E#7;1;md a x;mg a s f c;ms a 1;1;md a x I F4 T100;mg a s f t",
+			out: "HD;HD;HD s0 f0 c#7;HD;HD;HD s0 f4 t100 X W", current: true},
+		{name: "arithmetic", in: "ma a;ma a N100 J9 v t;ma a v;ma a MD D3 v c;ma a M- D99 v;ma a M+ T900 t;ma a MI v k Oo",
+			out: "NF;VA 1 t100;9;VA 2;10;VA 1 cN;7;VA 1;0;HD t900;VA 1 ka Oo;2"},
+		{name: "arithmetic errors", in: "ms a 1;x;ma a;ma a Mx;ma a Dx;ma a v v",
+			out: "HD;CLIENT_ERROR cannot increment or decrement non-numeric value;" +
+				"CLIENT_ERROR invalid mode for ma M token;CLIENT_ERROR invalid or duplicate flag;" +
+				"CLIENT_ERROR invalid or duplicate flag"},
+		{name: "debug", in: "me a;ms a 1 T100;1;me a", out: "EN;HD;ME a exp=100 cas=N", current: true},
+		{name: "bad flags", in: "mg a v v;mg a Y;mg a Tx;mg = b;ms a 2 Cx;mn;mg a O" + strings.Repeat("o", 33),
+			out: "CLIENT_ERROR duplicate flag;CLIENT_ERROR invalid flag;CLIENT_ERROR bad token in command line format;" +
+				"CLIENT_ERROR error decoding key;CLIENT_ERROR bad token in command line format;" +
+				"CLIENT_ERROR opaque token too long"},
+		{name: "bad lines", in: "mg;md;ma;me;mg " + longKey + ";ms " + longKey + " 2;mn;ms a 2 Fx;mn",
+			out: strings.Repeat(";CLIENT_ERROR bad command line format", 7)[1:], current: true},
+		{name: "too many flags", in: "mg a" + strings.Repeat(" v", 19), out: "CLIENT_ERROR options flags are too long"},
+		{name: "too large", in: "ms a 3000000 q;" + strings.Repeat("x", 3000000) + ";mn",
+			out: "SERVER_ERROR object too large for cache;MN"},
+		{name: "large", in: "ms a 70000;" + strings.Repeat("x", 70000) + ";mg a v;mn",
+			out: "HD;VA 70000;" + strings.Repeat("x", 70000) + ";MN"},
+	}
 }
 
 // talkMeta returns the normalized replies to in.
@@ -128,7 +130,7 @@ func TestMetaReplies(t *testing.T) {
 		o := permissive(newModel())
 		o.Order = order
 		_, addr := start(t, o)
-		for _, c := range metaCases {
+		for _, c := range metaCases() {
 			c.check(t, "kai", addr)
 		}
 	}
@@ -137,7 +139,7 @@ func TestMetaReplies(t *testing.T) {
 func TestMetaSameAsMemcached(t *testing.T) {
 	theirs, ours := memcached(t), compared(t)
 	current := isCurrent(t, theirs)
-	for _, c := range metaCases {
+	for _, c := range metaCases() {
 		if c.check(t, "kai", ours); current || !c.current {
 			c.check(t, "memcached", theirs)
 		}
