@@ -170,12 +170,15 @@ type Manifest struct {
 	signature signature
 }
 
+// userRecords returns UserRecords, or the upper bound Records if the writer did not count them.
+func (e Entry) userRecords() int64 { return *cmp.Or(e.UserRecords, &e.Records) }
+
 // UserRecords returns the number of user records. If it is not exact, it is an upper bound that includes
 // tombstones and internal records, because an earlier release wrote some of the entries.
 func (m *Manifest) UserRecords() (n int64, exact bool) {
 	exact = true
 	for _, e := range m.Entries {
-		n += *cmp.Or(e.UserRecords, &e.Records)
+		n += e.userRecords()
 		exact = exact && e.UserRecords != nil
 	}
 	return n, exact

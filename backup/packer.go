@@ -37,7 +37,7 @@ var (
 //  1. A goroutine compresses and encrypts it (encoding).
 //  2. It is appended to the open pack. That fills in its Ref, except for the pack's ID.
 //  3. The full pack is uploaded in the background (uploads). Its ID is the hash of its content, so it is known before
-//     the upload ends. A Ref must not be published until then.
+//     the upload ends. A Ref must not be published until the upload has succeeded.
 //
 // A packer is not safe for concurrent use.
 type packer struct {
@@ -111,7 +111,8 @@ func (w *packer) add(ctx context.Context, h header, raw []byte, ref *Ref) error 
 	return w.addRecords(ctx, h, raw, nil, ref)
 }
 
-// addRecords is add for a frame of records, which d may divide into blocks. d is complete when ref has its offset.
+// addRecords is add for a frame of records, which d may divide into blocks. The caller sets d.cuts, the offsets in raw
+// between the blocks. The other fields of d are filled in by the time that ref has its offset.
 func (w *packer) addRecords(ctx context.Context, h header, raw []byte, d *division, ref *Ref) error {
 	j := &encodeJob{ref: ref, division: d, raw: raw, frame: h.appendTo(w.buffer()), done: make(chan struct{})}
 	w.encoding = append(w.encoding, j)
@@ -303,12 +304,14 @@ func (w *packer) awaitUploads(left int) error {
 		if len(w.uploads) > left {
 			<-p.done
 		}
-		select {
+		select { // also collects the uploads that have finished without a wait
 		case <-p.done:
 		default:
 			return w.failed
 		}
-		if w.uploads, w.failed = w.uploads[1:], cmp.Or(w.failed, p.err); w.failed == nil {
+		w.uploads = w.uploads[1:]
+		w.failed = cmp.Or(w.failed, p.err)
+		if w.failed == nil {
 			w.fillInID(p)
 			w.bytes += p.size
 		}

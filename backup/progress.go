@@ -57,6 +57,7 @@ func (t *snapshotRun) publishIfDue(ctx context.Context, urgent bool) error {
 	if err := t.awaitExchange(); err != nil {
 		return err
 	}
+	// A due exchange publishes what the closed packs already hold. An overdue one closes the open pack first.
 	sinceExchange := time.Since(t.lastExchange.at)
 	overdue := time.Since(t.lastPart) >= flushEvery || urgent && sinceExchange >= urgentFlushEvery
 	due := sinceExchange >= publishEvery || t.pack.bytes-t.lastExchange.bytes >= publishBytes
@@ -65,7 +66,7 @@ func (t *snapshotRun) publishIfDue(ctx context.Context, urgent bool) error {
 	case overdue:
 		err = t.closePack(ctx)
 	case due:
-		err = t.writeLocators(ctx)
+		err = t.writeLocators(ctx) // a partition is not published before its locators are in a pack
 	default:
 		return nil
 	}
@@ -141,7 +142,7 @@ func (t *snapshotRun) awaitExchange() error {
 	t.done.Manifest = cmp.Or(t.done.Manifest, x.manifest)
 	for _, e := range x.published {
 		t.done.Partitions++
-		t.done.Records += *cmp.Or(e.UserRecords, &e.Records)
+		t.done.Records += e.userRecords()
 	}
 	if x.newParts != nil {
 		t.addParts(x.newParts)

@@ -112,7 +112,7 @@ type snapshotRun struct {
 	lost         map[PackID]bool // packs known to be missing or damaged
 	pack         *packer         // of records
 	tables       *packer
-	ready        []*built
+	ready        []*built                 // the finished partitions that no part lists yet, oldest first
 	due          func(partition int) bool // whether it is this node's turn to upload it
 	current      int                      // the partition that is being built from the parent
 	ahead        readAhead

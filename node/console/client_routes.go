@@ -97,8 +97,8 @@ func (c Client) Settled(ctx context.Context) (Settlement, error) {
 	s, err := getJSON[Settlement](ctx, c, "/settledz")
 	// The route needs no token and no TLS, so only a node that does not know it refuses the request.
 	if status, _ := errors.AsType[statusError](err); status.code == http.StatusNotFound || errors.Is(err, ErrRefused) {
-		err = fmt.Errorf("%w: %s has no /settledz; check that it is the admin port of a release after 0.5.0, "+
-			"or use kai healthcheck and kai ring", errors.ErrUnsupported, c.URL())
+		err = fmt.Errorf("%w: %s has no /settledz; check that it is the admin port of a Kai node",
+			errors.ErrUnsupported, c.URL())
 	}
 	return s, err
 }

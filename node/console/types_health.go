@@ -108,7 +108,7 @@ type NodeReport struct {
 	Reasons       []string  `json:"reasons,omitempty"`
 	Lifecycle     Lifecycle `json:"lifecycle,omitzero"`
 	// Records counts the records of which the node is a replica, and RecordBytes their keys and values. Both are
-	// estimates shortly after a start, and nil before that or from a node of an earlier release.
+	// estimates shortly after a start, and nil before that.
 	Records     *uint64 `json:"records,omitempty"`
 	RecordBytes *uint64 `json:"record_bytes,omitempty"`
 	// DataBytes is the space allocated to the data directory. DiskSizeBytes and DiskFreeBytes describe its file system.

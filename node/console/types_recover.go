@@ -48,7 +48,7 @@ type LostPartition struct {
 	// Recovered: it was, just now; Epoch and Generation are the new ones.
 	Recovered bool `json:"recovered,omitempty"`
 	// Damaged: the disk of the node DamagedOn has lost records of it. Its recovery keeps the members and the
-	// generation. Releases up to 0.6.0 report only the answering node's damage, without DamagedOn.
+	// generation.
 	Damaged   bool   `json:"damaged,omitempty"`
 	DamagedOn string `json:"damaged_on,omitempty"`
 	// RestoreCommand restores a Damaged partition from the newest snapshot, if there is one.

@@ -14,9 +14,8 @@ type Status struct {
 	Now         time.Time `json:"now"`
 	ClusterTime time.Time `json:"cluster_time,omitzero"`
 	// Ready and Reasons are as in /readyz; the server fills them.
-	Ready   bool     `json:"ready"`
-	Reasons []string `json:"reasons,omitempty"`
-	// Lifecycle is left out by nodes of earlier releases.
+	Ready     bool      `json:"ready"`
+	Reasons   []string  `json:"reasons,omitempty"`
 	Lifecycle Lifecycle `json:"lifecycle,omitzero"`
 	// Draining: the node hands over all it holds.
 	Draining bool    `json:"draining,omitempty"`
@@ -42,9 +41,9 @@ type Status struct {
 	SingleZoneQuorum int `json:"single_zone_quorum,omitempty"`
 	// Refusals lists the causes for which this node has refused client requests since it started.
 	Refusals []RefusalCount `json:"refusals,omitempty"`
-	// Security says how the node's ports are protected. Nodes of earlier releases leave it out.
+	// Security says how the node's ports are protected.
 	Security *Security `json:"security,omitempty"`
-	// ClusterVersion is nil before the cluster is bootstrapped. Nodes of earlier releases leave it out.
+	// ClusterVersion is nil before the cluster is bootstrapped.
 	ClusterVersion *ClusterVersion `json:"cluster_version,omitempty"`
 	// Loading is nil unless the node serves while it loads the snapshot that its cluster started from.
 	Loading *Loading `json:"loading,omitempty"`
@@ -140,7 +139,7 @@ type Cluster struct {
 // Node is one node of the cluster, as the answering node knows it.
 type Node struct {
 	ID string `json:"id"`
-	// Name is that of the host, pod or instance. It need not be unique, and nodes of earlier releases have none.
+	// Name is that of the host, pod or instance. It need not be unique.
 	Name string `json:"name,omitempty"`
 	Slot int    `json:"slot"`
 	Zone string `json:"zone"`

@@ -45,7 +45,7 @@ const (
 	allModes Mode = 1<<iota - 1
 )
 
-// Extended reports whether op uses a field that release 2f1a035 does not know.
+// Extended reports whether op uses a field beyond those of the classic commands.
 // NewExpiry and Initial have no meaning without Vivify.
 func (op *Op) Extended() bool { return op.Mode != 0 || op.Token != 0 || op.Marks != 0 }
 

@@ -265,7 +265,7 @@ func (r *Record) lastWrite() Version {
 	return r.Floor
 }
 
-// read describes a live record. It reports the expiry only on request, because an older node could not decode it.
+// read describes a live record. It reports the expiry only on request, which keeps other replies short.
 func (op *Op) read(r *Record) Result {
 	res := Result{Status: Found, Marks: r.Marks, Flags: r.Flags, CAS: r.CAS, Value: r.Value}
 	if op.Mode&Describe != 0 {

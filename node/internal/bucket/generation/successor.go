@@ -140,7 +140,7 @@ func (r Registry) Claim(ctx context.Context, f ring.Founding) (holder ring.Found
 	return holder, r.failed(err)
 }
 
-// TakeOver ends a hibernated generation before its snapshot is loaded, as a group with nodes of 0.2.0 must.
+// TakeOver ends a hibernated generation before its snapshot is loaded, for nodes that cannot found provisionally.
 func (r Registry) TakeOver(ctx context.Context) error {
 	s, err := r.Newest(ctx)
 	if err != nil {

@@ -71,7 +71,8 @@ func (b *Background) start(o Options, d deferral) error {
 	return nil
 }
 
-// enableLookups lets lookups read the snapshot m. prepared decides which of its records count, as it does for the load.
+// enableLookups lets lookups read the snapshot m. prepared is the filter that decides which of its records count. The
+// lookups take it over: each pass of the load makes its own.
 func (b *Background) enableLookups(m *backup.Manifest, prepared *attempt) {
 	// The load skips partitions that have moved away. Lookups need not check that, because the replica does.
 	prepared.everywhere = true
@@ -83,7 +84,7 @@ func (b *Background) enableLookups(m *backup.Manifest, prepared *attempt) {
 		prepared.Tail = &tail
 	}
 	bucket := b.download.cached(b.o.Quarantine.o.Bucket) // it reads the local copy where that is complete
-	cacheBytes := prepared.sortBytes / 2
+	cacheBytes := prepared.sortBytes / 2                 // the tail has been read, so the cache borrows its memory
 	l := newLeaves(bucket, m, prepared, cacheBytes)
 	b.leaves.Store(l)
 	context.AfterFunc(b.lookupCtx, l.indexes.close)
@@ -123,7 +124,8 @@ func (b *Background) Fetch(ctx context.Context, p ring.Partition, hash uint64, k
 // Hurry implements replica.Origin. It moves a partition to the front of the load.
 func (b *Background) Hurry(p ring.Partition) { b.queue.hurry(p) }
 
-// throttled reports whether clients are waiting for lookups, so that the load should use fewer processors.
+// throttled reports whether a lookup has succeeded within throttleFor, so that the load should leave processors to
+// lookups. Those that fail do not count, because only the end of the load helps them.
 func (b *Background) throttled() bool { return time.Since(*b.lastLookup.Load()) < throttleFor }
 
 func (b *Background) unloaded() []ring.Partition {

@@ -19,6 +19,8 @@ import (
 //
 // Two limits tell the coordinator what a repeated operation may read. For a mutation, s.grant is the largest stored
 // value that it may replace. For a get, s.meter accepts a value if it fits in the reply memory that is reserved.
+// meter.reserved is what the session has taken of that memory, meter.held is what its values occupy, and meter.settle
+// returns the rest.
 
 // turnBytes bounds the stored values that the mutations of one turn read, unless it has only one.
 const turnBytes = 1 << 20
@@ -41,7 +43,7 @@ func lacksMemory(results []record.Result) bool {
 func (s *admitted) deferLarge(ops []record.Op, results []record.Result) time.Duration {
 	s.meter.refused = false          // the refusals are handled here
 	size := int64(results[0].Number) // read first, because markDeferred clears it for a get
-	if markDeferred(ops, results) != 0 {
+	if first := markDeferred(ops, results); first != 0 {
 		return 0 // the first operation has its result
 	}
 	if ops[0].Mutates() {
@@ -115,7 +117,8 @@ func (s *admitted) mutateInTurn(ops []record.Op, results []record.Result) (took 
 		}
 		clear(results[:t.n])
 		s.grant = int(t.largest)
-		s.meter.held = t.returned // the values that its gats will return count as held already
+		// The coordinator charges only gets to the meter, so the values that the gats return are charged here.
+		s.meter.held = t.returned
 		took += s.admit(causeWrites, t.bytes, ops[:t.n], results[:t.n], arrived)
 		s.grant = 0
 		markDeferred(ops[:t.n], results[:t.n])
@@ -128,7 +131,7 @@ func (s *admitted) mutateInTurn(ops []record.Op, results []record.Result) (took 
 // hold none while it waits, so the values in results are copied first, and the session releases its own.
 func (s *admitted) reserveReplies(results []record.Result, bytes int64, arrived time.Time) bool {
 	session.KeepValues(results)
-	s.Release()
+	s.Release() // invalidates the values that were not copied, and returns their reply memory
 	if bytes > 0 && !s.c.acquire(causeReplies, &s.flows[causeReplies], bytes, arrived.Add(s.c.opts.MaxWait)) {
 		return false
 	}

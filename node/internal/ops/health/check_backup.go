@@ -28,8 +28,8 @@ func checkBucket(a *assessment) outcome {
 		one:    "finds another cluster's name in the bucket's prefix",
 		many:   "find another cluster's name in the bucket's prefix",
 		detail: func(n *Node) string { return n.Report.Bucket.OtherClusters },
-		fix: "Give each cluster its own prefix in KAI_BACKUP_URL: nodes of release 0.4.0 and earlier prune every " +
-			"cluster in theirs. After the change, run `kai backup register --confirm " + a.Status.Cluster.Name +
+		fix: "Give each cluster its own prefix in KAI_BACKUP_URL. After the change, run " +
+			"`kai backup register --confirm " + a.Status.Cluster.Name +
 			"` and `kai backup create`. If the other cluster is retired, run `kai backup prune --forget ID` for " +
 			"each of its IDs instead, and delete clusters/NAME/ once its disks are gone.",
 	})

@@ -20,7 +20,7 @@ import (
 //
 // So the coordinator's part waits. An origin that exports the request claims the part, which is then exported below
 // the origin's span, whatever the coordinator's rate limits say. A part that nobody claims is exported as a root,
-// within those limits. Claims are queries, so they cost the request nothing, and an earlier release refuses them.
+// within those limits. Claims are queries, so they cost the request nothing.
 
 const (
 	claimsTopic = "trace claims"

@@ -274,10 +274,7 @@ func (fw *forwarded) traceEnd() {
 	if fl == nil {
 		return
 	}
-	// Release 2f1a035 marks nothing, but most of its internal requests can be recognized.
-	internal := m.trace.context.MarkedInternal() || record.Internal(m.op.Key) ||
-		m.op.Kind == record.Restore || m.op.Kind == record.Bury
-	if f := m.flight(fl, internal, came(m.heard)-m.began); f != nil {
+	if f := m.flight(fl, m.trace.context.MarkedInternal(), came(m.heard)-m.began); f != nil {
 		f.Partition, f.Forwarded, f.BatchID = fw.p, true, m.trace.context.BatchID()
 		fl.Add(f, m.began, m.hash)
 	}

@@ -362,7 +362,7 @@ func TestTalliesStartOverAfterAnEarlierRelease(t *testing.T) {
 		c := lose(t, "a record vanishes", nil)
 		c.stop()
 		st, err := readState(c.table)
-		st.DecidedByVotes = false
+		st.Tallied = false
 		if err := errors.Join(err, c.table.Apply([]Row{st.row()}), c.open(), c.scan(1000, nil)); err != nil {
 			return err
 		}

@@ -29,8 +29,8 @@ type state struct {
 	Dissolves uint64 `json:"dissolves,omitempty"`
 	// Run is a random number that identifies the run.
 	Run uint64 `json:"run,omitempty"`
-	// DecidedByVotes: the row of the tallies is current. It is unset in a directory of a release up to 0.4.0.
-	DecidedByVotes bool `json:"tallied,omitempty"`
+	// Tallied: the row of the tallies is current. It is unset in a directory of a release up to 0.4.0.
+	Tallied bool `json:"tallied,omitempty"`
 	// Summed: the sums of the blob files are current. It is unset in a directory of a release up to 0.6.0.
 	Summed bool `json:"summed,omitempty"`
 	// Spent is the last segment of a log that a clean stop has brought into the table whole. The next start does not
@@ -145,7 +145,7 @@ func (s *Store) writeState(clean bool) error {
 	s.liveMu.Unlock()
 	st := state{
 		Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID,
-		Amnesia: s.amnesia.Load(), Verified: s.verified.Load(), Run: s.run, DecidedByVotes: true, Summed: true,
+		Amnesia: s.amnesia.Load(), Verified: s.verified.Load(), Run: s.run, Tallied: true, Summed: true,
 	}
 	if !logging {
 		st.Spent, st.Garbage = s.segments.newest(), s.bases.garbageNote()

@@ -66,7 +66,7 @@ func (all *tallies) settle(st state) {
 	switch {
 	case !st.Known && len(all.of) == 0 && st.applied == position{}:
 		all.rest.flags = exact
-	case !st.DecidedByVotes: // an earlier release has run since
+	case !st.Tallied: // an earlier release has run since
 		all.forget()
 	}
 }
@@ -142,7 +142,7 @@ func readTallies(t Table, st state) (tallies, error) {
 	if len(upper) >= talliesHeader && !positionOf(upper).less(st.applied) { // otherwise 0.5.0 has run since
 		all.addRow(upper)
 	}
-	if st.DecidedByVotes && (!present || positionOf(b).less(st.applied)) {
+	if st.Tallied && (!present || positionOf(b).less(st.applied)) {
 		return all, fmt.Errorf("%w: the sums of its partitions are out of date. If an earlier release was killed "+
 			"while it started on this directory, let that start finish first. Otherwise: %s", ErrTableDamaged, whatToDo)
 	}

@@ -14,7 +14,7 @@ func TestTalliesOfTheMostPartitions(t *testing.T) {
 	for p := range ring.Partition(1 << 16) {
 		all.of[p] = tally{uint64(p), exact | lost}
 	}
-	table, st := memstore.NewTable(), state{DecidedByVotes: true, applied: position{segment: 1}}
+	table, st := memstore.NewTable(), state{Tallied: true, applied: position{segment: 1}}
 	check := func(rows ...Row) {
 		t.Helper()
 		if err := table.Apply(rows); err != nil {
