@@ -21,7 +21,6 @@ const (
 
 	// An empty node: packages membership and lifecycle/resume.
 	looking    step = "looking"
-	ending     step = "ending the hibernation before a load"
 	claiming   step = "claiming"
 	consulting step = "consulting"
 	admitting  step = "admitting"
@@ -57,8 +56,6 @@ type traits struct {
 	tails bool
 	// returns makes it start again as an empty node when its generation has ended. Otherwise it leaves.
 	returns bool
-	// legacy makes it end a hibernation before it loads, as a group with nodes of 0.2.0 does.
-	legacy bool
 	// mortal lets a fault destroy its disk, once. An empty node replaces it if it returns.
 	mortal bool
 	// strays lets it start on an empty or outdated bucket. It then serves although its Read has failed, as a node

@@ -29,7 +29,6 @@ const (
 	registryGround      method = "Registry.Ground"
 	registryNewest      method = "Registry.Newest"
 	registryClaim       method = "Registry.Claim"
-	registryTakeOver    method = "Registry.TakeOver"
 	stateAdmit          method = "State.Admit"
 	operatorEnd         method = "State.End by an operator"
 	recoveryEnd         method = "State.End by a recovery"
@@ -153,8 +152,6 @@ func (c call) run(ctx context.Context, b *backup.Bucket, m *generation.Memory, k
 		var holder ring.Founding
 		holder, err = registry.Claim(ctx, c.cluster.founding())
 		r.holder = holder.ClusterID
-	case registryTakeOver:
-		err = registry.TakeOver(ctx)
 	case stateAdmit:
 		ready := func() bool { return true }
 		r.standing, err = generation.Through(*c.state, b).Admit(ctx, c.cluster.founding(), ready)

@@ -128,8 +128,6 @@ func (t turn) proceed(r result) {
 	switch t.step {
 	case looking:
 		t.obeyGround(r)
-	case ending:
-		t.look()
 	case claiming:
 		if r.holder == t.cluster.id {
 			t.open()
@@ -197,11 +195,9 @@ func (t turn) obeyGround(g result) {
 		t.startEmpty()
 	case g.holder != "" && !g.hibernated:
 		t.look()
-	case g.hibernated && t.legacy:
-		t.call(ending, call{method: registryTakeOver, clock: t.clock})
 	default:
 		t.cluster = cluster{fmt.Sprintf("%s%d(%s)", t.name, g.generation+1, g.snapshot), g.generation + 1, g.snapshot}
-		t.data, t.provisional = versionIn(g.snapshot), g.provisional && !t.legacy
+		t.data, t.provisional = versionIn(g.snapshot), g.provisional
 		if t.provisional {
 			t.consult()
 		} else {

@@ -91,10 +91,6 @@ var scenarios = []scenario{
 		reaches: []step{waking, admitting},
 	},
 	{
-		title: "a takeover before the load", maxFaults: 1,
-		cast: []traits{stopsWithTail, {name: "a", role: majority, legacy: true}}, reaches: []step{ending, claiming},
-	},
-	{
 		title: "two rivals", from: hibernatedBucket, maxFaults: unlimited,
 		cast: []traits{emptyA, emptyB}, reaches: []step{admitting, starting},
 	},

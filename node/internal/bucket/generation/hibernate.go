@@ -98,7 +98,16 @@ func (o Own) TakeOver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.takeOverIfLoadable(ctx, o.Room)
+	if s.Phase == Hibernated {
+		if err := backup.CheckResumable(ctx, s.bucket, s.Snapshot); err != nil {
+			return err
+		}
+		if err := s.checkRoom(ctx, o.Room); err != nil {
+			return err
+		}
+	}
+	_, err = s.TakeOver(ctx)
+	return err
 }
 
 // ReadAll reads all data of the current hibernation's snapshot. It skips the partitions that the snapshot records as

@@ -140,34 +140,11 @@ func (r Registry) Claim(ctx context.Context, f ring.Founding) (holder ring.Found
 	return holder, r.failed(err)
 }
 
-// TakeOver ends a hibernated generation before its snapshot is loaded, for nodes that cannot found provisionally.
-func (r Registry) TakeOver(ctx context.Context) error {
-	s, err := r.Newest(ctx)
-	if err != nil {
-		return err
-	}
-	return r.failed(s.takeOverIfLoadable(ctx, nil))
-}
-
 // failed reopens the bucket if err is not nil, and returns err.
 func (r Registry) failed(err error) error {
 	if err != nil && r.Reopen != nil {
 		r.Reopen()
 	}
-	return err
-}
-
-// takeOverIfLoadable is TakeOver for a node that has not loaded the snapshot. It claims nothing unless it could.
-func (s State) takeOverIfLoadable(ctx context.Context, room func() int64) error {
-	if s.Phase == Hibernated {
-		if err := backup.CheckResumable(ctx, s.bucket, s.Snapshot); err != nil {
-			return err
-		}
-		if err := s.checkRoom(ctx, room); err != nil {
-			return err
-		}
-	}
-	_, err := s.TakeOver(ctx)
 	return err
 }
 

@@ -39,7 +39,7 @@ func TestSizeOfTheSnapshotChoosesTheFounders(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, 1)
 				defer w.close()
-				r := &sleeping{register: register{ended: testFounding()}, takenOver: !c.sealed, provisional: true}
+				r := &sleeping{register: register{ended: testFounding()}, takenOver: !c.sealed}
 				for i := 1; i <= 6; i++ {
 					w.seeds = append(w.seeds, nodeAddr(i))
 				}

@@ -34,10 +34,8 @@ type genesis struct {
 	registered bool
 	ground     *Ground
 	claim      *ring.Founding
-	// takeOver is true if the registry is to be asked for its hibernated cluster.
-	takeOver  bool
-	gathering gathering
-	sighting  sighting
+	gathering  gathering
+	sighting   sighting
 
 	state FoundingState
 	// votes counts who voted for the own proposal; lost with the process, asked for again.

@@ -204,11 +204,6 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 	if g.defers() || g.refusesEmpty(ground.Snapshot) {
 		return nil, nil
 	}
-	if ground.Hibernated && !provisional {
-		g.say("takeover", slog.LevelInfo, "the cluster is hibernating: resuming it from the bucket")
-		g.takeOver = true // every empty node asks, so that each learns the outcome at once
-		return nil, nil
-	}
 	if chosen[0].ID != g.self.ID || g.now.Before(g.quietUntil) {
 		g.say("waiting", slog.LevelInfo, "waiting for the node with the lowest id to bootstrap the cluster",
 			"node", chosen[0].ID)

@@ -40,7 +40,6 @@ type Membership struct {
 	ground   atomic.Pointer[Ground] // what the registry told last; nil: nothing yet
 	grounds  chan Ground            // the same, for the loop; room for one
 	claimed  chan ring.Founding     // its answers to claims; room for one
-	resume   chan struct{}          // survey should take the hibernated cluster over; room for one
 	claiming bool                   // one is under way; the loop's own
 
 	silent    atomic.Pointer[[]string] // discovered addresses that did not answer in the last round
@@ -115,7 +114,7 @@ func New(o Options) (*Membership, error) {
 		inbox: make(chan []byte, queueLen), outbox: make(chan func(), queueLen), wake: make(chan struct{}, 1),
 		grounds: make(chan Ground, 1), claimed: make(chan ring.Founding, 1), copies: make(chan uint64, 1),
 		nudge: make(chan struct{}, 1), renewing: make(chan struct{}, 1), failed: make(chan error, 1),
-		resume: make(chan struct{}, 1), confirms: make(chan struct{}, 1), confirmed: make(chan struct{}),
+		confirms: make(chan struct{}, 1), confirmed: make(chan struct{}),
 		claimRetry: &backoff.ExponentialBackOff{
 			InitialInterval: 2 * o.Timing.Founding, MaxInterval: 5 * o.Timing.Survey, Multiplier: 2, RandomizationFactor: 0.2,
 		},
@@ -270,10 +269,6 @@ func (m *Membership) loop(ctx context.Context, children *sync.WaitGroup) {
 			m.genesis.claim, m.claiming = nil, true
 			children.Go(func() { m.claim(ctx, *f) })
 		}
-		if m.genesis.takeOver {
-			m.genesis.takeOver = false
-			signal(m.resume)
-		}
 		for _, o := range out {
 			if to, ok := m.members.address(o.to); ok {
 				m.post(to, o.message)
@@ -313,10 +308,6 @@ func (m *Membership) survey(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-m.whenDone:
-		case <-m.resume:
-			if err == nil && ground.Hibernated {
-				m.takeOver(ctx)
-			}
 		case <-time.After(pause.NextBackOff()):
 		}
 	}

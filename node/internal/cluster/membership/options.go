@@ -52,8 +52,6 @@ type Registry interface {
 	Ground(ctx context.Context) (Ground, error)
 	// Claim registers f as the founding of its generation, unless there is one, and returns that which there is. After an error it may be either.
 	Claim(ctx context.Context, f ring.Founding) (ring.Founding, error)
-	// TakeOver ends the hibernated generation, unless its own nodes have resumed first. Ground tells the outcome.
-	TakeOver(ctx context.Context) error
 }
 
 // Ground is what a founding must begin from.
@@ -74,8 +72,8 @@ type Ground struct {
 	// MinSize and MaxSize are a low and a high estimate of one replica of Snapshot, as multiples of this node's room;
 	// 0 if that is unknown. Unlike for MinNodes, data that the node has set aside counts as room.
 	MinSize, MaxSize float64
-	// Provisional is true if the next generation should load Snapshot before it is registered. Membership then neither
-	// takes over nor claims: its user does that, and calls Confirm.
+	// Provisional is true if the next generation should load Snapshot before it is registered, as always when
+	// Hibernated is. Membership then claims nothing: its user does that, and calls Confirm.
 	Provisional bool
 }
 

@@ -123,7 +123,7 @@ func (r *resumers) step() error {
 		return fmt.Errorf("node %s may serve in cluster %s, which is not registered", r.ids[i], s.Founded.ClusterID)
 	case s.Founded != nil && s.Founded.Snapshot != sleepersSnapshot:
 		return fmt.Errorf("node %s starts from snapshot %q", r.ids[i], s.Founded.Snapshot)
-	case r.nodes[i].takeOver || r.nodes[i].claim != nil:
+	case r.nodes[i].claim != nil:
 		return fmt.Errorf("node %s writes to the registry before its load", r.ids[i])
 	case errors.Is(err, errPower):
 		r.nodes[i] = nil
@@ -188,7 +188,7 @@ func TestResumeExplorationCatchesMutants(t *testing.T) {
 func staggered(expect, seeds int, gap time.Duration) func(*world) error {
 	return func(w *world) error {
 		w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3)}[:seeds]
-		r := &sleeping{register: register{founded: testFounding()}, hibernated: true, provisional: true}
+		r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
 		var nodes []*node
 		for i := 1; i <= 3; i++ {
 			nodes = append(nodes, w.start(i, nodeAddr(i), &disk{}, func(o *Options) {
@@ -218,7 +218,7 @@ func TestWaitForNodesIsBounded(t *testing.T) {
 			w := newWorld(t, 1)
 			defer w.close()
 			w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3)}[:c.seeds]
-			r := &sleeping{register: register{founded: testFounding()}, hibernated: true, provisional: true}
+			r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
 			n := w.start(1, nodeAddr(1), &disk{}, func(o *Options) {
 				o.Expect, o.Registry = c.expect, r
 			})
@@ -242,7 +242,7 @@ func TestResumeIgnoresNodesThatCannotServe(t *testing.T) {
 			w := newWorld(t, 1)
 			defer w.close()
 			w.seeds = []string{nodeAddr(1)}
-			r := &sleeping{register: register{founded: testFounding()}, hibernated: true, provisional: true}
+			r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
 			start := func(i int) *node {
 				return w.start(i, nodeAddr(i), &disk{}, func(o *Options) {
 					o.Expect, o.Registry = 1, r

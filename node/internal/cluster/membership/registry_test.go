@@ -47,8 +47,6 @@ func (r *register) Ground(context.Context) (g Ground, err error) {
 	return g, nil
 }
 
-func (*register) TakeOver(context.Context) error { return errors.New("the cluster has not hibernated") }
-
 func (r *register) Claim(_ context.Context, f ring.Founding) (ring.Founding, error) {
 	err := r.call()
 	r.mu.Lock()

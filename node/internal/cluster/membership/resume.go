@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"context"
 	"log/slog"
 	"slices"
 	"time"
@@ -121,21 +120,4 @@ func (s *members) sighting(unanswered []string) sighting {
 		}
 	}
 	return sighting{silent: len(unanswered)}
-}
-
-// takeOver asks the registry for a hibernated cluster. It belongs to the goroutine of survey.
-func (m *Membership) takeOver(ctx context.Context) {
-	attempt, cancel := context.WithTimeout(ctx, 3*m.options.Timing.Claim) // it lists the snapshot's packs
-	defer cancel()
-	if err := m.options.Registry.TakeOver(attempt); err != nil && ctx.Err() == nil {
-		const fix = "; if the snapshot is damaged, start the old nodes on their disks, or run " +
-			"kai backup seal --lost with an older snapshot"
-		m.log.Error("cannot resume the hibernated cluster; retrying", "error", err.Error()+fix)
-		m.bucketFails.Store(true)
-		m.unregistered.Store(&trouble{"cannot resume the hibernated cluster: " + err.Error() + fix, time.Now()})
-		select {
-		case <-ctx.Done():
-		case <-time.After(5 * m.options.Timing.Survey):
-		}
-	}
 }

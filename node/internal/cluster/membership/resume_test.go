@@ -12,7 +12,6 @@ import (
 type sleeping struct {
 	register
 	hibernated, takenOver bool
-	provisional           bool
 	minNodes              int
 }
 
@@ -26,18 +25,9 @@ func (r *sleeping) Ground(ctx context.Context) (Ground, error) {
 	g, err := r.register.Ground(ctx)
 	r.set(func() {
 		g.Hibernated, g.TakenOver = r.hibernated && g.Founded != nil, r.takenOver && g.Founded == nil
-		g.MinNodes, g.Provisional = r.minNodes, r.provisional && g.resumable()
+		g.MinNodes, g.Provisional = r.minNodes, g.resumable()
 	})
 	return g, err
-}
-
-func (r *sleeping) TakeOver(context.Context) error {
-	r.set(func() {
-		if r.hibernated {
-			r.ended, r.founded, r.hibernated, r.takenOver = r.founded, nil, false, true
-		}
-	})
-	return nil
 }
 
 func (r *sleeping) start(w *world, ids ...int) (nodes []*node) {
@@ -55,11 +45,19 @@ func TestAnyNumberOfNodesResumes(t *testing.T) {
 			w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3)}
 			r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
 			nodes := r.start(w, []int{1, 2, 3, 4, 5}[:count]...)
-			w.eventually(awaitDiscovered+15*time.Second, "they resume", one(nodes...))
-			if f, _ := nodes[0].Founded(); f.Generation != testFounding().Generation+1 ||
-				len(f.Nodes) != min(count, 3) {
+			founders := nodes[:min(count, 3)]
+			w.eventually(awaitDiscovered+15*time.Second, "they resume", one(founders...))
+			f, _ := nodes[0].Founded()
+			if f.Generation != testFounding().Generation+1 || len(f.Nodes) != len(founders) {
 				t.Errorf("%d nodes have bootstrapped %+v", count, f)
 			}
+			r.set(func() { r.founded, r.hibernated = &f, false }) // they have loaded the snapshot, and registered
+			for _, n := range founders {
+				if err := n.Confirm(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			w.eventually(15*time.Second, "the others join", one(nodes...))
 		})
 	}
 }

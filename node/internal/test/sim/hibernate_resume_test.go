@@ -346,7 +346,7 @@ func (w *resumeWorld) operatorSeals() error {
 // damagedAfterTakeOver loses the packs once the old generation is sealed. Its successor must then be registered before
 // its load, or an operator would have no generation to seal with another snapshot.
 func (w *resumeWorld) damagedAfterTakeOver() error {
-	if err := w.registry(&backup.Bucket{Bucket: w.shared}).TakeOver(w.ctx); err != nil {
+	if err := w.takeOver(w.ctx, &backup.Bucket{Bucket: w.shared}); err != nil {
 		return err
 	}
 	intact := w.ground()

@@ -256,11 +256,23 @@ func (w *sleepyWorld) launch(nodes int, delay time.Duration) {
 	})
 }
 
+// takeOver ends the hibernation as empty nodes do that have loaded its snapshot.
+func (w *sleepyWorld) takeOver(ctx context.Context, b *backup.Bucket) error {
+	s, err := w.registry(b).Newest(ctx)
+	if err == nil && s.Phase == gen.Hibernated {
+		err = backup.CheckResumable(ctx, b, s.Snapshot)
+	}
+	if err == nil {
+		_, err = s.TakeOver(ctx)
+	}
+	return err
+}
+
 func (w *sleepyWorld) bootstrapNext(ctx context.Context, nodes int, b *backup.Bucket) error {
 	registry := w.registry(b)
 	g, err := registry.Ground(ctx)
 	if err != nil || g.Hibernated {
-		return errors.Join(err, registry.TakeOver(ctx))
+		return errors.Join(err, w.takeOver(ctx, b))
 	}
 	if g.Founded != nil {
 		return nil
