@@ -43,11 +43,11 @@ func TestSettledWaits(t *testing.T) {
 	}
 }
 
-func TestSettledDoesNotWaitForAnEarlierRelease(t *testing.T) {
+func TestSettledDoesNotWaitForAnotherServer(t *testing.T) {
 	for _, status := range []int{http.StatusNotFound, http.StatusUnauthorized} {
 		node := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
 		code, _, errs := runSettled(t, node, "--wait", "1h")
-		if code != exitFailure || !strings.Contains(errs, "0.5.0") {
+		if code != exitFailure || !strings.Contains(errs, "admin port") {
 			t.Errorf("status %d: exit %d: %s", status, code, errs)
 		}
 	}
