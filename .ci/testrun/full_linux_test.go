@@ -62,7 +62,7 @@ func TestShards(t *testing.T) {
 	if out, err := shell(".ci/full fleet nightly"); err == nil || strings.Contains(out, "===") {
 		t.Errorf("an unknown shard must stop everything: %v\n%s", err, out)
 	}
-	const alone = "make bin/testrun\nmake fleet SEED=7 FOR=20m\ntestrun audit fleet\n"
+	const alone = "make bin/testrun\nmake fleet SEED=7 FOR=10m\ntestrun audit fleet\n"
 	out, err := shell("SEED=7 SHARD=fleet MAKEFLAGS=SHARD=fleet .ci/full fleet >/dev/null && grep -v ^go calls")
 	if err != nil || out != alone {
 		t.Errorf("one shard: got %v and\n%swant\n%s", err, out, alone)
@@ -91,7 +91,7 @@ func TestShards(t *testing.T) {
 		}
 	}
 
-	out, err = shell("SEED=7 FAIL='make fleet SEED=7 FOR=20m' .ci/full --release")
+	out, err = shell("SEED=7 FAIL='make fleet SEED=7 FOR=10m' .ci/full --release")
 	if err == nil {
 		t.Error("a failed step does not fail the script")
 	}
