@@ -215,10 +215,10 @@ func withChecksum(b []byte) []byte {
 	return b
 }
 
-// zip is for documents. Its first use creates a channel, which must not belong to one synctest bubble.
+// zip is for documents and the log. Its first use creates a channel, which must not belong to one synctest bubble.
 var zip = func() *zstd.Encoder {
 	e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(frameSize),
-		zstd.WithEncoderCRC(false))
+		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false))
 	e.EncodeAll(nil, nil)
 	return e
 }()

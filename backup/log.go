@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -117,7 +118,11 @@ func (l *LogBuilder) Size() int { return l.size }
 func (l *LogBuilder) Add(partition int, read time.Time, key, value []byte) {
 	last := len(l.raw) - 1
 	if last < 0 || len(l.raw[last]) >= logFrameSize {
-		l.frames, l.raw = append(l.frames, LogFrame{First: partition, Last: partition}), append(l.raw, nil)
+		var raw []byte
+		if last >= 0 { // most objects of a quiet cluster have one short frame
+			raw = make([]byte, 0, logFrameSize+logFrameSize/16)
+		}
+		l.frames, l.raw = append(l.frames, LogFrame{First: partition, Last: partition}), append(l.raw, raw)
 		l.read = time.Time{}
 		last++
 	}
@@ -141,11 +146,11 @@ func (l *LogBuilder) Put(
 }
 
 func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeader) (size int64, err error) {
-	var frames []byte
+	var frames [][]byte
 	for i, raw := range l.raw {
 		wrapped := b.WrapObject(frameName(name, i), raw)
 		l.frames[i].Raw, l.frames[i].Length = int64(len(raw)), int64(len(wrapped))
-		frames = append(frames, wrapped...)
+		frames = append(frames, wrapped)
 	}
 	h.Format, h.Frames = logFormat, l.frames
 	header, err := json.Marshal(h)
@@ -153,7 +158,8 @@ func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeade
 		return 0, err
 	}
 	header = b.WrapObject(name, header)
-	content := append(append(binary.LittleEndian.AppendUint32(nil, uint32(len(header))), header...), frames...)
+	length := binary.LittleEndian.AppendUint32(nil, uint32(len(header)))
+	content := bytes.Join(slices.Insert(frames, 0, length, header), nil)
 	if err := b.Up.wait(ctx, int64(len(content))); err != nil {
 		return 0, err
 	}

@@ -12,6 +12,9 @@ import (
 // objectMagic starts a wrapped object. The last byte is the version of the envelope.
 var objectMagic = []byte("KaO1")
 
+// maxEnvelope is what a wrapped object has besides its data and the ID of its key.
+const maxEnvelope = 5 + chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead + len(Sum{})
+
 // AppendRecord appends a record in the encoding that frames and wrapped objects share.
 func AppendRecord(dst, key, value []byte) []byte {
 	dst = append(binary.AppendUvarint(dst, uint64(len(key))), key...)
@@ -32,13 +35,16 @@ func NextRecord(b []byte) (key, value, rest []byte, ok bool) {
 //	"KaO1" | key ID length 1 | key ID | [nonce 24] | zstd data, encrypted if there is a key | checksum 16
 func (b *Bucket) WrapObject(name string, raw []byte) []byte {
 	id := b.Key.ID()
-	stored := append(append(bytes.Clone(objectMagic), byte(len(id))), id...)
+	stored := make([]byte, 0, zip.MaxEncodedSize(len(raw))+len(id)+maxEnvelope)
+	stored = append(append(append(stored, objectMagic...), byte(len(id))), id...)
 	if b.Key == nil {
 		stored = zip.EncodeAll(raw, stored)
 	} else {
 		nonce := make([]byte, chacha20poly1305.NonceSizeX)
 		_, _ = rand.Read(nonce) // it never fails
-		stored = b.Key.aead.Seal(append(stored, nonce...), nonce, zip.EncodeAll(raw, nil), objectContext(name))
+		stored = append(stored, nonce...)
+		compressed := zip.EncodeAll(raw, stored)[len(stored):] // Seal encrypts it in place
+		stored = b.Key.aead.Seal(stored, nonce, compressed, objectContext(name))
 	}
 	sum := sumOf(stored)
 	return append(stored, sum[:]...)
