@@ -126,15 +126,15 @@ func (w *badgerWriter) oldPieces(key []byte) (int, error) {
 }
 
 func (w *badgerWriter) set(e *badger.Entry) error {
-	return w.try(len(e.Key)+len(e.Value), func() error { return w.txn.SetEntry(e) })
+	return w.try(e.Key, len(e.Value), func() error { return w.txn.SetEntry(e) })
 }
 
 func (w *badgerWriter) remove(key []byte) error {
-	return w.try(len(key), func() error { return w.txn.Delete(key) })
+	return w.try(key, 0, func() error { return w.txn.Delete(key) })
 }
 
-// try does one write of n bytes, in the next transaction if this one is full.
-func (w *badgerWriter) try(n int, write func() error) error {
+// try does one write of key with a value of n bytes, in the next transaction if this one is full.
+func (w *badgerWriter) try(key []byte, n int, write func() error) error {
 	err := write()
 	if errors.Is(err, badger.ErrTxnTooBig) {
 		if err := w.next(); err != nil {
@@ -142,7 +142,8 @@ func (w *badgerWriter) try(n int, write func() error) error {
 		}
 		err = write()
 	}
-	w.rows, w.bytes = w.rows+1, w.bytes+int64(n+rowOverhead)
+	w.db.writes.add(key)
+	w.rows, w.bytes = w.rows+1, w.bytes+int64(len(key)+n+rowOverhead)
 	return err
 }
 

@@ -41,7 +41,7 @@ func (v *view) release() {
 // share replaces the shared view. Only the writer may pass a view; anyone may pass nil.
 func (db *database) share(v *view) {
 	if v != nil {
-		db.writes.note(v.txn)
+		db.writes.committed(v.txn.ReadTs())
 	}
 	if old := db.shared.Swap(v); old != nil {
 		old.release()

@@ -1,7 +1,6 @@
 package badgertable
 
 import (
-	"runtime/debug"
 	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4"
@@ -12,16 +11,14 @@ import (
 type recentWrites struct {
 	// versions has, by the hash of a key, the last transaction that wrote such a key.
 	versions []atomic.Uint64
-	// unknown is the last transaction whose keys are not in versions.
-	unknown atomic.Uint64
-	noted   uint64 // the writer's: the last transaction that note has seen
+	// unknown is the last transaction of earlier runs, whose keys are not in versions.
+	unknown uint64
+	pending []uint32 // the writer's: the hashes of the keys that it has written since its last commit
 }
 
 // newRecentWrites has about seven slots for each small row of a memtable.
 func newRecentWrites(db *badger.DB) *recentWrites {
-	w := &recentWrites{versions: make([]atomic.Uint64, db.Opts().MemTableSize/32), noted: db.MaxVersion()}
-	w.unknown.Store(w.noted)
-	return w
+	return &recentWrites{versions: make([]atomic.Uint64, db.Opts().MemTableSize/32), unknown: db.MaxVersion()}
 }
 
 func (w *recentWrites) slot(hash uint32) *atomic.Uint64 {
@@ -30,22 +27,16 @@ func (w *recentWrites) slot(hash uint32) *atomic.Uint64 {
 
 // since reports whether a key with that hash may have been written after version.
 func (w *recentWrites) since(hash uint32, version uint64) bool {
-	return w.unknown.Load() > version || w.slot(hash).Load() > version
+	return w.unknown > version || w.slot(hash).Load() > version
 }
 
-// note records the keys that txn sees and the last call did not. Badger skips the files that have none of them.
-func (w *recentWrites) note(txn *badger.Txn) {
-	version := txn.ReadTs()
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if recover() != nil {
-			w.unknown.Store(version)
-		}
-		w.noted = version
-	}()
-	it := txn.NewIterator(badger.IteratorOptions{AllVersions: true, SinceTs: w.noted})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		w.slot(y.Hash(it.Item().Key())).Store(version)
+// add notes a key of the transaction that is being filled.
+func (w *recentWrites) add(key []byte) { w.pending = append(w.pending, y.Hash(key)) }
+
+// committed gives the keys that were added the version of their transaction.
+func (w *recentWrites) committed(version uint64) {
+	for _, hash := range w.pending {
+		w.slot(hash).Store(version)
 	}
+	w.pending = w.pending[:0]
 }
