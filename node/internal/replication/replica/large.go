@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"sync"
 
 	"kai/node/internal/base/ring"
 	"kai/node/internal/wire/field"
@@ -14,6 +15,17 @@ import (
 // largeBytes is the size beyond which a value that is read from the disk waits for memory. The number of disk
 // goroutines bounds the smaller ones.
 const largeBytes = 64 << 10
+
+// scratch has buffers for the records that a call reads and does not return.
+var scratch = sync.Pool{New: func() any { return new([]byte) }}
+
+// returnScratch takes back buf, which has grown to used. It keeps no buffer that the memory budget would have to count.
+func returnScratch(buf *[]byte, used []byte) {
+	if cap(used) <= largeBytes {
+		*buf = used
+	}
+	scratch.Put(buf)
+}
 
 // limitOf returns the most that the key of call may hold, or 0 if its sender has named no limit.
 func limitOf(call *message.Call) int {
@@ -70,10 +82,17 @@ func (r *Replica) releaseLarge(reserved int64) {
 // preload brings the key of call into memory, so that the stripe's lock is not held while the disk works. Whatever
 // goes wrong here does so again where the key is read.
 func (r *Replica) preload(call *message.Call) (reserved int64, refused bool) {
-	if _, _, known := r.storage.PeekBallot(call.Partition, call.Hash, call.Key); known {
+	buf := scratch.Get().(*[]byte)
+	read := diskRead{enc: (*buf)[:0]}
+	defer func() { returnScratch(buf, read.enc) }()
+	_, _, known := r.storage.PeekBallot(call.Partition, call.Hash, call.Key)
+	if known && (call.Kind == message.Prepare || call.Touch) { // these need the value too
+		read.enc, _, known, _ = r.storage.Peek(read.enc, call.Partition, call.Hash, call.Key)
+	}
+	if known {
 		return 0, false
 	}
-	read := r.getWithin(nil, call.Partition, call.Hash, call.Key, limitOf(call))
+	read = r.getWithin(read.enc[:0], call.Partition, call.Hash, call.Key, limitOf(call))
 	return read.reserved, read.skipped > 0 && r.refuseLarge(call, read.skipped)
 }
 

@@ -10,6 +10,7 @@ type arena struct {
 	mu  sync.Mutex
 	mem []byte // mapped, touched from its beginning on
 	off int
+	all int64 // what alloc has returned, also from the heap
 }
 
 // leastArena is below what a map of its own is worth.
@@ -29,10 +30,17 @@ func newArena(size int64) *arena {
 func (a *arena) alloc(n int) []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.all += int64(n)
 	if n > len(a.mem)-a.off {
 		return make([]byte, n)
 	}
 	b := a.mem[a.off : a.off+n : a.off+n]
 	a.off += n
 	return b
+}
+
+func (a *arena) allocated() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.all
 }

@@ -22,6 +22,7 @@ import (
 type blobs struct {
 	disk      Disk
 	table     Table
+	heads     *heads
 	least     int   // length of the smallest record that may go to a file
 	large     int   // length from which every record does
 	runBytes  int64 // see leastFor
@@ -65,7 +66,8 @@ func (f *blobFile) usageRow() Row {
 
 func newBlobs(disk Disk, table Table, o *Options) *blobs {
 	b := &blobs{
-		disk: disk, table: table, least: o.BlobBytes, large: o.baseRecordBytes(), runBytes: o.runBytes,
+		disk: disk, table: table, heads: newHeads(o.CacheBytes),
+		least: o.BlobBytes, large: o.baseRecordBytes(), runBytes: o.runBytes,
 		fileBytes: min(2*o.SegmentBytes, 64<<20),
 		files:     map[uint64]*blobFile{}, handles: blobHandles{disk: disk, most: maxOpenBlobs(limits.FileLimit())},
 		fds: o.fds, log: o.Logger,
@@ -86,6 +88,7 @@ func (b *blobs) open() error {
 		if strings.HasSuffix(name, newBlobSuffix) {
 			err = b.disk.Remove(name)
 		} else if id, ok := parseBlobName(name); ok {
+			b.heads.use()
 			err = b.addFile(id)
 		}
 		if err != nil {
@@ -199,7 +202,7 @@ func (b *blobs) pin() *atomic.Int64 {
 // tooLarge.
 func (b *blobs) get(dst, key []byte, how reading) ([]byte, bool, error) {
 	defer b.pin().Add(-1)
-	value, found, err := b.table.Get(dst, key)
+	value, found, err := b.heads.read(b.table, dst, key, false)
 	if err != nil || !found || key[0] != spaceRecord || !isPointer(value[len(dst):]) {
 		return value, found, err
 	}
@@ -236,7 +239,7 @@ func (b *blobs) read(dst, key []byte, p pointer) ([]byte, error) {
 
 // current returns the pointer that the table holds for key, if it holds one. It uses *buf, which the head aliases.
 func (b *blobs) current(buf *[]byte, key []byte) (p pointer, ok bool, err error) {
-	value, found, err := b.table.Get((*buf)[:0], key)
+	value, found, err := b.heads.read(b.table, (*buf)[:0], key, true)
 	*buf = value
 	if err != nil || !found || !isPointer(value) {
 		return p, false, err
@@ -356,8 +359,13 @@ func (b *blobs) commit(rows []Row, freed map[uint64]entries, emptied []Row) erro
 	if invariant.Enabled {
 		b.checkPointers(rows)
 	}
+	if len(b.files) > 0 {
+		b.heads.use()
+	}
 	b.mu.Unlock()
-	return b.table.Apply(rows)
+	err = b.table.Apply(rows)
+	b.heads.follow(rows, err)
+	return err
 }
 
 // grow accounts for synced entries, and returns the file's row without and with their live bytes. The caller holds mu.

@@ -16,6 +16,7 @@ import (
 
 // taint has f collected soon.
 func (b *blobs) taint(f *blobFile, cause error) {
+	b.heads.distrust()
 	b.mu.Lock()
 	known := f.tainted
 	f.tainted = true

@@ -118,7 +118,7 @@ func parsePointer(key, b []byte) (pointer, error) {
 	}
 	p := pointer{
 		file: binary.LittleEndian.Uint64(b[5:]), offset: binary.LittleEndian.Uint32(b[13:]),
-		length: binary.LittleEndian.Uint32(b[17:]), head: b[pointerHeaderLen:],
+		length: uint32(pointedLength(b)), head: b[pointerHeaderLen:],
 	}
 	p.stored = p.length
 	if b[0] == sharedTag {
@@ -126,6 +126,9 @@ func parsePointer(key, b []byte) (pointer, error) {
 	}
 	return p, nil
 }
+
+// pointedLength returns the length of the record of an encoded pointer.
+func pointedLength(enc []byte) int { return int(binary.LittleEndian.Uint32(enc[17:])) }
 
 // entrySize is the length of the entry that p points to.
 func (p pointer) entrySize(key []byte) int64 { return int64(blobHeaderLen+len(key)) + int64(p.stored) }

@@ -2,8 +2,8 @@ package store
 
 import "encoding/binary"
 
-// cacheLoan is the memory that the record cache has given up for table indexes. Its unit is a stripe: the blocks that
-// have the same number in all shards. Only indexLoop uses it.
+// cacheLoan is the memory that the record cache has given up for table indexes and heads. Its unit is a stripe: the
+// blocks that have the same number in all shards. Only indexLoop uses it.
 type cacheLoan struct {
 	memory  *arena
 	stripes int

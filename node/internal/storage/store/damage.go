@@ -47,6 +47,7 @@ const recordsLost = "store_records_lost: records of a partition are missing or u
 
 // reportLoss follows the first mark of damage in p's tally.
 func (s *Store) reportLoss(p ring.Partition, cause error) {
+	s.blobs.heads.distrust()
 	s.invalidate(p) // or repair would see records that only the cache has
 	s.counts.corrupt(damage.ErrLost)
 	s.log.Error(recordsLost, "partition", p, "error", cause)
@@ -58,8 +59,12 @@ func (s *Store) reportLoss(p ring.Partition, cause error) {
 // noteDamage handles an error of a read in p. Damage in a blob file concerns only the record that the table points to.
 // Any other leaves it open which keys are affected.
 func (s *Store) noteDamage(p ring.Partition, err error, inBlob bool) {
+	if !errors.Is(err, record.ErrCorrupt) {
+		return
+	}
+	s.blobs.heads.distrust()
 	fn := s.damage.Load()
-	if fn == nil || p == metaPartition || !errors.Is(err, record.ErrCorrupt) {
+	if fn == nil || p == metaPartition {
 		return
 	}
 	if inBlob {

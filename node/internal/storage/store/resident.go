@@ -16,7 +16,8 @@ func (s *Store) indexLoop(stop <-chan struct{}) {
 	if s.badger == nil || runtime.GOOS != "linux" { // elsewhere it could neither lock nor touch pages
 		return
 	}
-	k := s.badger.NewIndexKeeper(s.opts.IndexBytes, s.baseIndexes, s.lendCache)
+	lend := func(indexes int64) { s.lendCache(indexes + s.blobs.heads.bytes()) }
+	k := s.badger.NewIndexKeeper(s.opts.IndexBytes, s.baseIndexes, lend)
 	defer k.Close()
 	for {
 		began := time.Now()

@@ -147,6 +147,9 @@ func (s *Store) watchLosses() {
 	for _, l := range s.losses() {
 		s.markLoss(l)
 	}
+	if slices.ContainsFunc(s.accounted(), s.HasLost) { // since an earlier run, so reportLoss will not be called
+		s.blobs.heads.distrust()
+	}
 }
 
 // admitLoss is asked before the table empties blocks. It does not wait for the log, which may be waiting for the

@@ -203,7 +203,8 @@ func (s *Store) Peek(dst []byte, p ring.Partition, hash uint64, key []byte) (enc
 	return enc, l.found, l.known, nil
 }
 
-// PeekBallot is Peek of the record's ballot, zero if there is none, and of how much it holds: see record.Holds.
+// PeekBallot is Peek of the record's ballot, zero if there is none, and of how much it holds: see record.Holds. It may
+// know a record whose value is not in memory.
 func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
 	want := entry{kind: kindRecord, p: p, hash: hash, key: key}
 	sh := s.shard(hash)
@@ -224,5 +225,5 @@ func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.
 		}
 		return record.PeekBallot(e.value), record.Holds(key, e.value), true
 	}
-	return record.Ballot{}, 0, false
+	return s.blobs.heads.ballot(&want)
 }

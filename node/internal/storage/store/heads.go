@@ -1,0 +1,206 @@
+package store
+
+import (
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+
+	"kai/node/internal/base/ring"
+	"kai/node/record"
+)
+
+// heads is a cache of the table's rows without their values (DESIGN.md, "Heads"). Unlike the record cache, it keeps
+// describing the table while the overlay has a newer write of the key, which is what the applier needs to know.
+type heads struct {
+	shards []headShard
+	memory *arena
+	state  atomic.Int32
+}
+
+// The states of heads. It never returns to an earlier one.
+const (
+	headsUnused     = iota // the store has had no blob file, so the record cache does as well with the same memory
+	headsInUse             // every write of the table is followed
+	headsDistrusted        // damage may have changed the table by other means
+)
+
+type headShard struct {
+	mu     sync.Mutex
+	writes uint64 // counts the rows that were followed
+	index  index[where]
+	cache  cache
+}
+
+const (
+	// headsShare is the fraction of Options.CacheBytes that heads may borrow. Table indexes take at most the rest.
+	headsShare = 4
+	// leastHeadShard is the smallest memory in which a cache works.
+	leastHeadShard = 2 << 10
+
+	// An entry is a pointer as the table has it, or it describes a record that lies in the table itself:
+	//
+	//	0 inTableTag (1)   1 length of the value (4)   5 head
+	inTableTag       = 0
+	inTableHeaderLen = 5
+
+	maxHeadEntry = sharedHeaderLen + record.Overhead
+)
+
+func newHeads(cacheBytes int64) *heads {
+	bytes := cacheBytes / headsShare
+	h := &heads{shards: make([]headShard, min(numShards, bytes/leastHeadShard)), memory: newArena(bytes)}
+	for i := range h.shards {
+		sh := &h.shards[i]
+		sh.cache.init(&sh.index, h.memory, bytes/int64(len(h.shards)))
+	}
+	return h
+}
+
+// use starts the cache. No write of the table may be in progress.
+func (h *heads) use() {
+	if len(h.shards) > 0 {
+		h.state.CompareAndSwap(headsUnused, headsInUse)
+	}
+}
+
+// distrust stops the cache for the rest of the run. Repair must see what the disk has, not what it should have.
+func (h *heads) distrust() { h.state.Store(headsDistrusted) }
+
+// bytes returns the memory that the entries have taken.
+func (h *heads) bytes() int64 { return h.memory.allocated() }
+
+// locate returns the shard and the cache's name of a table key, or a nil shard if the cache does not apply.
+func (h *heads) locate(tableKey []byte) (*headShard, entry) {
+	if tableKey[0] != spaceRecord {
+		return nil, entry{}
+	}
+	key := tableKey[recordPrefixLen:]
+	e := entry{kind: kindRecord, p: partitionOfRow(tableKey), hash: ring.Hash(key), key: key}
+	return h.shard(e.hash), e
+}
+
+func (h *heads) shard(hash uint64) *headShard {
+	if h.state.Load() != headsInUse {
+		return nil
+	}
+	return &h.shards[hash%uint64(len(h.shards))]
+}
+
+// get returns the entry of e's key, which is valid while mu is held.
+func (sh *headShard) get(e *entry) (cached []byte, found, known bool) {
+	if at, ok := sh.index.get(e.hash); ok {
+		return sh.cache.at(at, e, 0)
+	}
+	return nil, false, false
+}
+
+// follow records rows that the table has taken. If that has failed, it may have taken any of them.
+func (h *heads) follow(rows []Row, failure error) {
+	if failure != nil {
+		h.distrust()
+	}
+	var room [maxHeadEntry]byte
+	for _, r := range rows {
+		sh, e := h.locate(r.Key)
+		if sh == nil {
+			continue
+		}
+		if !r.Delete {
+			e.value = appendHeadEntry(room[:0], r.Key, r.Value)
+		}
+		sh.mu.Lock()
+		sh.writes++
+		if len(e.value) == 0 || !sh.cache.put(&e, true, 0) {
+			sh.index.drop(e.hash)
+		}
+		sh.mu.Unlock()
+	}
+}
+
+// appendHeadEntry appends the entry for a row. It appends nothing for a marker, or for a row that fails its checksum.
+func appendHeadEntry(dst, tableKey, row []byte) []byte {
+	if isPointer(row) {
+		if _, err := parsePointer(tableKey, row); err != nil {
+			return dst
+		}
+		return append(dst, row...)
+	}
+	if record.Check(tableKey[recordPrefixLen:], row) != nil {
+		return dst
+	}
+	head := row[:record.HeadLen(row)]
+	dst = binary.LittleEndian.AppendUint32(append(dst, inTableTag), uint32(len(row)-len(head)))
+	return append(dst, head...)
+}
+
+// splitHeadEntry returns the head of the record that an entry stands for, and the length of its value.
+func splitHeadEntry(cached []byte) (head []byte, omitted int) {
+	switch cached[0] {
+	case inTableTag:
+		return cached[inTableHeaderLen:], int(binary.LittleEndian.Uint32(cached[1:]))
+	case sharedTag:
+		head = cached[sharedHeaderLen:]
+	default:
+		head = cached[pointerHeaderLen:]
+	}
+	return head, pointedLength(cached) - len(head)
+}
+
+// ballot is Store.PeekBallot for a key that the overlay lacks. The absence of a row says nothing about base files.
+func (h *heads) ballot(want *entry) (b record.Ballot, holds uint32, known bool) {
+	sh := h.shard(want.hash)
+	if sh == nil {
+		return b, 0, false
+	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	cached, found, _ := sh.get(want)
+	if !found {
+		return b, 0, false
+	}
+	head, omitted := splitHeadEntry(cached)
+	if holds = record.Holds(want.key, head); holds > 0 {
+		holds += uint32(omitted)
+	}
+	return record.PeekBallot(head), holds, true
+}
+
+// read is table.Get through the cache. With headOnly, a record that lies in the table may come without its value.
+func (h *heads) read(table Table, dst, tableKey []byte, headOnly bool) (row []byte, found bool, err error) {
+	sh, e := h.locate(tableKey)
+	if sh == nil {
+		return table.Get(dst, tableKey)
+	}
+	sh.mu.Lock()
+	writes := sh.writes
+	cached, found, known := sh.get(&e)
+	answered := known
+	if found && cached[0] == inTableTag {
+		var omitted int
+		cached, omitted = splitHeadEntry(cached)
+		answered = headOnly || omitted == 0
+	}
+	if answered {
+		row = append(dst, cached...)
+	}
+	sh.mu.Unlock()
+	if answered {
+		return row, found, nil
+	}
+
+	if row, found, err = table.Get(dst, tableKey); err != nil || known {
+		return row, found, err
+	}
+	var room [maxHeadEntry]byte
+	if found {
+		if e.value = appendHeadEntry(room[:0], tableKey, row[len(dst):]); len(e.value) == 0 {
+			return row, true, nil
+		}
+	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if sh.writes == writes { // otherwise the row may be older than one that was followed meanwhile
+		sh.cache.put(&e, found, 0)
+	}
+	return row, found, nil
+}
