@@ -27,7 +27,9 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 		return
 	}
 	st.mu.Unlock()
-	enc, _, known, err := r.load(call.Partition, call.Hash, call.Key, nil, patient)
+	buf := scratch.Get().(*[]byte)
+	enc, _, known, err := r.load(call.Partition, call.Hash, call.Key, (*buf)[:0], patient)
+	defer func() { returnScratch(buf, enc) }()
 	if !known && !patient {
 		r.aside(call)
 		return
@@ -35,7 +37,8 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 	// A duplicate finds its own state. The checksum alone would not identify the value: a client can make two collide.
 	held := record.PeekBallot(enc)
 	same := held == field.TouchedState(&call.Request) || held == record.PeekBallot(head)
-	whole.Request.Record = slices.Concat(head, enc[record.HeadLen(enc):])
+	enc = slices.Replace(enc, 0, record.HeadLen(enc), head...)
+	whole.Request.Record = enc
 	switch {
 	case err != nil:
 		r.refuse(call, err)
