@@ -82,17 +82,16 @@ func (r *Replica) releaseLarge(reserved int64) {
 // preload brings the key of call into memory, so that the stripe's lock is not held while the disk works. Whatever
 // goes wrong here does so again where the key is read.
 func (r *Replica) preload(call *message.Call) (reserved int64, refused bool) {
-	buf := scratch.Get().(*[]byte)
-	read := diskRead{enc: (*buf)[:0]}
-	defer func() { returnScratch(buf, read.enc) }()
-	_, _, known := r.storage.PeekBallot(call.Partition, call.Hash, call.Key)
-	if known && (call.Kind == message.Prepare || call.Touch) { // these need the value too
-		read.enc, _, known, _ = r.storage.Peek(read.enc, call.Partition, call.Hash, call.Key)
+	peek := Storage.PeekHead
+	if call.Kind == message.Prepare || call.Touch || r.Unloaded(call.Partition) { // these will read the value
+		peek = Storage.PeekBallot
 	}
-	if known {
+	if _, _, known := peek(r.storage, call.Partition, call.Hash, call.Key); known {
 		return 0, false
 	}
-	read = r.getWithin(read.enc[:0], call.Partition, call.Hash, call.Key, limitOf(call))
+	buf := scratch.Get().(*[]byte)
+	read := r.getWithin((*buf)[:0], call.Partition, call.Hash, call.Key, limitOf(call))
+	returnScratch(buf, read.enc)
 	return read.reserved, read.skipped > 0 && r.refuseLarge(call, read.skipped)
 }
 

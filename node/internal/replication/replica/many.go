@@ -117,7 +117,7 @@ func (r *Replica) answer(
 		return message.EndAnswer(dst, at, s, record.Ballot{}), true
 	}
 	if it.Digest {
-		if b, _, known := r.peekBallot(p, hash, it.Key); known {
+		if b, _, known := r.peekHead(p, hash, it.Key); known {
 			return message.EndAnswer(dst, at, message.OK, b), true
 		}
 		sum, ok := r.sumFor(sums, p, hash, nil, record.Ballot{})
@@ -189,7 +189,7 @@ func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte,
 	defer st.mu.Unlock()
 	sum, ok := r.leafSum(p, hash)
 	if ok && key != nil {
-		now, _, known := r.peekBallot(p, hash, key)
+		now, _, known := r.peekHead(p, hash, key)
 		ok = known && now == b
 	}
 	return sum, ok

@@ -170,6 +170,14 @@ func (r *Replica) peekBallot(p ring.Partition, hash uint64, key []byte) (b recor
 	return record.PeekBallot(enc), record.Holds(key, enc), true
 }
 
+// peekHead is peekBallot for a caller that will not read the value.
+func (r *Replica) peekHead(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
+	if r.Unloaded(p) {
+		return r.peekBallot(p, hash, key)
+	}
+	return r.storage.PeekHead(p, hash, key)
+}
+
 // holdsOriginal reports whether the key's state is certain to be that of the origin, without reading the origin. It
 // reads the disk only if patient is set.
 func (r *Replica) holdsOriginal(p ring.Partition, hash uint64, key []byte, patient bool) bool {

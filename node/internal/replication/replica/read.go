@@ -14,7 +14,7 @@ func (r *Replica) read(call *message.Call, patient bool) {
 		return
 	}
 	if field.BallotOnly.In(&call.Request) {
-		if b, _, known := r.peekBallot(call.Partition, call.Hash, call.Key); known {
+		if b, _, known := r.peekHead(call.Partition, call.Hash, call.Key); known {
 			call.Reply.Ballot = b
 			r.tellEra(call)
 			call.Completion.Done(call)

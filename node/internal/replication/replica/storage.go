@@ -14,8 +14,10 @@ import (
 type Storage interface {
 	// Peek answers from memory; known=false means that only Get can tell.
 	Peek(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found, known bool, err error)
-	// PeekBallot is Peek for the ballot, and for what record.Holds says, alone. It may know more keys than Peek.
+	// PeekBallot is Peek for the ballot, and for what record.Holds says, alone.
 	PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool)
+	// PeekHead is PeekBallot that may also know a record whose value is not in memory.
+	PeekHead(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool)
 	// Get and its variants may read the disk. A failed checksum wraps record.ErrCorrupt.
 	Get(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error)
 	GetWithin(

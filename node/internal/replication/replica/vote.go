@@ -307,7 +307,7 @@ func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc st
 	if p := st.pending(call.Hash); p != nil {
 		return p.newest, true, p.key == fingerprint(call.Key)
 	}
-	if acc.ballot, acc.holds, known = r.peekBallot(call.Partition, call.Hash, call.Key); known {
+	if acc.ballot, acc.holds, known = r.peekHead(call.Partition, call.Hash, call.Key); known {
 		return acc, true, true
 	}
 	if prior, described := field.PriorState(&call.Request); described {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
@@ -42,16 +43,21 @@ const (
 	//	0 inTableTag (1)   1 length of the value (4)   5 head
 	inTableTag       = 0
 	inTableHeaderLen = 5
+	absentTag        = 1
 
 	maxHeadEntry = sharedHeaderLen + record.Overhead
 )
 
+// absentEntry is the entry of a key without a row. It is as long as the others, which bounds the index on the heap to
+// the eighth of Options.CacheBytes that the memory budget allows for it.
+var absentEntry = []byte{0: absentTag, 63: 0}
+
 func newHeads(cacheBytes int64) *heads {
-	bytes := cacheBytes / headsShare
-	h := &heads{shards: make([]headShard, min(numShards, bytes/leastHeadShard)), memory: newArena(bytes)}
+	size := cacheBytes / headsShare
+	h := &heads{shards: make([]headShard, min(numShards, size/leastHeadShard)), memory: newArena(size)}
 	for i := range h.shards {
 		sh := &h.shards[i]
-		sh.cache.init(&sh.index, h.memory, bytes/int64(len(h.shards)))
+		sh.cache.init(&sh.index, h.memory, size/int64(len(h.shards)))
 	}
 	return h
 }
@@ -64,10 +70,26 @@ func (h *heads) use() {
 }
 
 // distrust stops the cache for the rest of the run. Repair must see what the disk has, not what it should have.
-func (h *heads) distrust() { h.state.Store(headsDistrusted) }
+func (h *heads) distrust() {
+	if h.state.Swap(headsDistrusted) != headsInUse {
+		return
+	}
+	for i := range h.shards {
+		sh := &h.shards[i]
+		sh.mu.Lock()
+		sh.index, sh.cache = index[where]{}, cache{} // a cache without blocks takes nothing
+		sh.mu.Unlock()
+	}
+	releasePages(h.memory.mem, 0, len(h.memory.mem))
+}
 
 // bytes returns the memory that the entries have taken.
-func (h *heads) bytes() int64 { return h.memory.allocated() }
+func (h *heads) bytes() int64 {
+	if h.state.Load() != headsInUse {
+		return 0
+	}
+	return h.memory.allocated()
+}
 
 // locate returns the shard and the cache's name of a table key, or a nil shard if the cache does not apply.
 func (h *heads) locate(tableKey []byte) (*headShard, entry) {
@@ -86,12 +108,19 @@ func (h *heads) shard(hash uint64) *headShard {
 	return &h.shards[hash%uint64(len(h.shards))]
 }
 
-// get returns the entry of e's key, which is valid while mu is held.
-func (sh *headShard) get(e *entry) (cached []byte, found, known bool) {
+// get returns the entry of e's key, or nil. It is valid while mu is held.
+func (sh *headShard) get(e *entry) (cached []byte) {
 	if at, ok := sh.index.get(e.hash); ok {
-		return sh.cache.at(at, e, 0)
+		cached, _, _ = sh.cache.at(at, e, 0)
 	}
-	return nil, false, false
+	return cached
+}
+
+// set makes e.value the entry of e's key. An empty one forgets the key. The caller holds mu.
+func (sh *headShard) set(e *entry) {
+	if len(e.value) == 0 || !sh.cache.put(e, true, 0) {
+		sh.index.drop(e.hash)
+	}
 }
 
 // follow records rows that the table has taken. If that has failed, it may have taken any of them.
@@ -110,9 +139,7 @@ func (h *heads) follow(rows []Row, failure error) {
 		}
 		sh.mu.Lock()
 		sh.writes++
-		if len(e.value) == 0 || !sh.cache.put(&e, true, 0) {
-			sh.index.drop(e.hash)
-		}
+		sh.set(&e)
 		sh.mu.Unlock()
 	}
 }
@@ -146,7 +173,7 @@ func splitHeadEntry(cached []byte) (head []byte, omitted int) {
 	return head, pointedLength(cached) - len(head)
 }
 
-// ballot is Store.PeekBallot for a key that the overlay lacks. The absence of a row says nothing about base files.
+// ballot is Store.PeekHead for a key that the overlay lacks. The absence of a row says nothing about base files.
 func (h *heads) ballot(want *entry) (b record.Ballot, holds uint32, known bool) {
 	sh := h.shard(want.hash)
 	if sh == nil {
@@ -154,8 +181,8 @@ func (h *heads) ballot(want *entry) (b record.Ballot, holds uint32, known bool) 
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	cached, found, _ := sh.get(want)
-	if !found {
+	cached := sh.get(want)
+	if cached == nil || cached[0] == absentTag {
 		return b, 0, false
 	}
 	head, omitted := splitHeadEntry(cached)
@@ -173,34 +200,41 @@ func (h *heads) read(table Table, dst, tableKey []byte, headOnly bool) (row []by
 	}
 	sh.mu.Lock()
 	writes := sh.writes
-	cached, found, known := sh.get(&e)
-	answered := known
-	if found && cached[0] == inTableTag {
-		var omitted int
-		cached, omitted = splitHeadEntry(cached)
-		answered = headOnly || omitted == 0
-	}
-	if answered {
-		row = append(dst, cached...)
-	}
+	row, found, known := appendCachedRow(dst, sh.get(&e), headOnly)
 	sh.mu.Unlock()
-	if answered {
+	if known {
 		return row, found, nil
 	}
 
-	if row, found, err = table.Get(dst, tableKey); err != nil || known {
+	if row, found, err = table.Get(dst, tableKey); err != nil {
 		return row, found, err
 	}
 	var room [maxHeadEntry]byte
-	if found {
-		if e.value = appendHeadEntry(room[:0], tableKey, row[len(dst):]); len(e.value) == 0 {
-			return row, true, nil
-		}
+	if e.value = absentEntry; found {
+		e.value = appendHeadEntry(room[:0], tableKey, row[len(dst):])
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.writes == writes { // otherwise the row may be older than one that was followed meanwhile
-		sh.cache.put(&e, found, 0)
+	// After a write, the row may be older than the entry. Otherwise they differ only if the table has lost a row.
+	if sh.writes == writes && !bytes.Equal(sh.get(&e), e.value) {
+		sh.set(&e)
 	}
 	return row, found, nil
+}
+
+// appendCachedRow appends the row that an entry stands for, if the entry has all that is needed.
+func appendCachedRow(dst, cached []byte, headOnly bool) (row []byte, found, known bool) {
+	switch {
+	case cached == nil:
+		return dst, false, false
+	case cached[0] == absentTag:
+		return dst, false, true
+	case cached[0] != inTableTag:
+		return append(dst, cached...), true, true
+	}
+	head, omitted := splitHeadEntry(cached)
+	if omitted > 0 && !headOnly {
+		return dst, false, false
+	}
+	return append(dst, head...), true, true
 }

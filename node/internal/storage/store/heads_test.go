@@ -29,7 +29,7 @@ func cooled(t *testing.T, s *Store, key string) {
 
 func peekStamp(s *Store, key string) (stamp uint64, holds uint32, known bool) {
 	p, hash := place([]byte(key))
-	b, holds, known := s.PeekBallot(p, hash, []byte(key))
+	b, holds, known := s.PeekHead(p, hash, []byte(key))
 	return uint64(b.Stamp), holds, known
 }
 
@@ -100,7 +100,7 @@ func TestHeadsDescribeRecordsInTheTable(t *testing.T) {
 			t.Errorf("ballot %d, %d bytes, known %t, %v", stamp, holds, known, err)
 		}
 		s.invalidate(p)
-		if _, _, known := s.PeekBallot(p, hash, []byte("the same hash")); known {
+		if _, _, known := s.PeekHead(p, hash, []byte("the same hash")); known {
 			t.Error("another key was answered by its hash")
 		}
 	})
@@ -164,7 +164,7 @@ func overwriteDuringALookup(t *testing.T) error {
 
 // Repair would not send a record again whose ballot this replica claims to hold.
 func checkForgotten(s *Store, p ring.Partition, key []byte) error {
-	if b, _, _ := s.PeekBallot(p, ring.Hash(key), key); !b.IsZero() {
+	if b, _, _ := s.PeekHead(p, ring.Hash(key), key); !b.IsZero() {
 		return errors.New("the store vouches for a record that it has lost")
 	}
 	return nil
@@ -184,6 +184,27 @@ func lossOfACachedRow(t *testing.T) error {
 	return checkForgotten(c.s, checkedPartition, key)
 }
 
+// A snapshot reads a small record whose row has vanished, and no scan has noticed that yet.
+func lossThatALookupMeets(t *testing.T) error {
+	table, key := memstore.NewTable(), []byte("small")
+	s, stop := running(t, headOptions(table))
+	defer stop()
+	put(t, s, "large", 1, large)
+	put(t, s, "small", 2, 20)
+	cooled(t, s, "small")
+	p, hash := place(key)
+	if err := table.Apply([]Row{{Key: appendTableKey(nil, p, key), Delete: true}}); err != nil {
+		return err
+	}
+	if _, _, known := s.PeekBallot(p, hash, key); known { // the replica would not doubt the read that follows
+		return errors.New("a record whose value is not in memory counts as read")
+	}
+	if _, found, err := s.GetInBulk(nil, p, hash, key); found || err != nil {
+		return fmt.Errorf("the lost row was found: %v", err)
+	}
+	return checkForgotten(s, p, key)
+}
+
 func damageBehindACachedPointer(t *testing.T) error {
 	opts, disk := headOptions(memstore.NewTable()), emptyDisk()
 	opts.Disk = disk
@@ -196,7 +217,13 @@ func damageBehindACachedPointer(t *testing.T) error {
 	if _, _, err := s.Get(nil, p, hash, []byte("key")); !errors.Is(err, record.ErrCorrupt) {
 		return fmt.Errorf("the get has not found the damage: %v", err)
 	}
-	return checkForgotten(s, p, []byte("key"))
+	if err := checkForgotten(s, p, []byte("key")); err != nil {
+		return err
+	}
+	if bytes := s.blobs.heads.bytes(); bytes != 0 {
+		return fmt.Errorf("the record cache still lends %d bytes", bytes)
+	}
+	return nil
 }
 
 var headStories = []struct {
@@ -205,6 +232,7 @@ var headStories = []struct {
 }{
 	{"store.HeadsFollow", "went back", overwriteOfACachedHead},
 	{"store.HeadsFill", "went back", overwriteDuringALookup},
+	{"store.HeadsCorrected", "vouches", lossThatALookupMeets},
 	{"store.HeadsAfterLoss", "vouches", lossOfACachedRow},
 	{"store.HeadsAfterDamage", "vouches", damageBehindACachedPointer},
 }

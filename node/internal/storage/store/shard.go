@@ -203,9 +203,19 @@ func (s *Store) Peek(dst []byte, p ring.Partition, hash uint64, key []byte) (enc
 	return enc, l.found, l.known, nil
 }
 
-// PeekBallot is Peek of the record's ballot, zero if there is none, and of how much it holds: see record.Holds. It may
-// know a record whose value is not in memory.
+// PeekBallot is Peek of the record's ballot, zero if there is none, and of how much it holds: see record.Holds.
 func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
+	return s.peekBallot(p, hash, key, false)
+}
+
+// PeekHead is PeekBallot that may also know a record whose value is not in memory.
+func (s *Store) PeekHead(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
+	return s.peekBallot(p, hash, key, true)
+}
+
+func (s *Store) peekBallot(
+	p ring.Partition, hash uint64, key []byte, withHeads bool,
+) (b record.Ballot, holds uint32, known bool) {
 	want := entry{kind: kindRecord, p: p, hash: hash, key: key}
 	sh := s.shard(hash)
 	sh.mu.Lock()
@@ -225,5 +235,8 @@ func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.
 		}
 		return record.PeekBallot(e.value), record.Holds(key, e.value), true
 	}
-	return s.blobs.heads.ballot(&want)
+	if withHeads {
+		return s.blobs.heads.ballot(&want)
+	}
+	return record.Ballot{}, 0, false
 }

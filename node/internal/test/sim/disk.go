@@ -87,6 +87,10 @@ func (v *volume) PeekBallot(p ring.Partition, hash uint64, key []byte) (record.B
 	return record.PeekBallot(enc), record.Holds(key, enc), true
 }
 
+func (v *volume) PeekHead(p ring.Partition, hash uint64, key []byte) (record.Ballot, uint32, bool) {
+	return v.PeekBallot(p, hash, key)
+}
+
 // record is what is there of key. v.d.mu is held.
 func (v *volume) record(key []byte) (enc []byte, ok bool) {
 	enc, ok = v.d.records[string(key)]

@@ -92,3 +92,8 @@ func NoRoom(error) bool { return false }
 
 // Reaches implements replica.Options.Reaches for a node whose links all work.
 func Reaches(ring.NodeID) bool { return true }
+
+// PeekHead implements replica.Storage. It knows no more than PeekBallot.
+func (s Storage) PeekHead(p ring.Partition, hash uint64, key []byte) (record.Ballot, uint32, bool) {
+	return s.PeekBallot(p, hash, key)
+}
