@@ -62,7 +62,8 @@ func TestShards(t *testing.T) {
 	if out, err := shell(".ci/full fleet nightly"); err == nil || strings.Contains(out, "===") {
 		t.Errorf("an unknown shard must stop everything: %v\n%s", err, out)
 	}
-	const alone = "make bin/testrun\nmake fleet SEED=7 FOR=10m\ntestrun audit fleet\n"
+	const alone = "make bin/testrun\nmake stories SIMULATORS=./node/internal/test/fleet\n" +
+		"make fleet SEED=7 FOR=10m\ntestrun audit fleet\n"
 	out, err := shell("SEED=7 SHARD=fleet MAKEFLAGS=SHARD=fleet .ci/full fleet >/dev/null && grep -v ^go calls")
 	if err != nil || out != alone {
 		t.Errorf("one shard: got %v and\n%swant\n%s", err, out, alone)
