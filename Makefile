@@ -78,11 +78,11 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
 
 ##@ Test
-.PHONY: test test-long race lint compat sim fleet fuzz servers e2e trials jaeger clients soak containers kubernetes infra packages
+.PHONY: test test-tools test-long race lint compat sim fleet fuzz servers e2e trials jaeger clients soak containers kubernetes infra packages
 .PHONY: ordinary stories mutants seeds contract check-full vulncheck
 
 test race compat sim fleet mutants seeds contract e2e jaeger clients kubernetes infra packages: bin/testrun
-stories test-long: bin/testrun
+stories test-tools test-long: bin/testrun
 bin/testrun: $(wildcard .ci/testrun/*)
 	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
@@ -97,14 +97,16 @@ TOOLING := ./node/e2e/... ./node/cmd/kaibench ./node/internal/tools/packaging ./
 test: ## Run the quick unit tests
 	@$(GOTEST) -skip 'Mutant|$(long_names)' -p $(TEST_JOBS) -timeout 20m \
 	  $$(go list ./... | grep -vxF "$$(go list $(SIMULATORS) $(TOOLING))")
-	@echo "make test-long runs the exhaustive unit tests, and those of the tools."
+	@echo "make test-long runs the exhaustive unit tests, and make test-tools those of the tools."
 
-test-long: ## Run the other unit tests: the exhaustive ones, and those of the tools
+test-tools: ## Run the unit tests of the tools and of the checks themselves
 	.dev/simtest -check
 	cd .ci/testrun && ../../$(GOTEST) -count=1 .
 	cd .ci/overlay && ../../$(GOTEST) .
 	cd telemetry/dashboards/generate && ../../../$(GOTEST) .
 	$(GOTEST) -skip Mutant -p $(TEST_JOBS) -timeout 20m $(TOOLING)
+
+test-long: ## Run the exhaustive unit tests
 	@$(GOTEST) -skip Mutant -run '$(long_names)' -p $(TEST_JOBS) -timeout 20m $(long_packages)
 
 stories: ## Play the simulators' stories and first seeds; their build compiles the dependencies a second time
