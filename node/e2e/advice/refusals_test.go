@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -122,16 +123,17 @@ func TestFindingRefusedClients(t *testing.T) {
 }
 
 func TestFindingRefusedAfterAFailedRead(t *testing.T) {
-	c := start(t, 2)
+	c := start(t, 3)
 	c.patience += forgetting
 	const set = "set key-1 0 0 3\r\nnew\r\n"
-	other := c.Nodes[0]
-	if other == c.asked {
-		other = c.Nodes[1]
+	others := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *rig.Node) bool { return n == c.asked })
+	for _, n := range others {
+		n.Pause()
 	}
-	other.Pause()
 	c.Check(c.replies("get key-1\r\n", "SERVER_ERROR"))
-	other.Resume()
+	for _, n := range others {
+		n.Resume()
+	}
 	c.MustServe()
 	c.Check(c.replies(set, "SERVER_ERROR unavailable (not applied): a read of this key"))
 	c.expect(advice{"refusals", "Find out why reads failed"})
