@@ -92,6 +92,7 @@ func TestStartOfANewcomerWithAnotherBucket(t *testing.T) {
 	first.Pause()
 	s.awaitReason(says("and no member answers"))
 	first.Resume()
+	s.awaitReason(says("differs from that of node")) // a node that seems to be the last would have to keep its disk
 	s.stop()
 	s.startsIntact()
 }
