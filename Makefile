@@ -79,10 +79,10 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 
 ##@ Test
 .PHONY: test test-tools test-long race lint compat sim fleet fuzz servers e2e trials jaeger clients soak containers kubernetes infra packages
-.PHONY: ordinary stories mutants seeds contract check-full vulncheck
+.PHONY: race-quick ordinary stories mutants seeds contract check-full vulncheck
 
 test race compat sim fleet mutants seeds contract e2e jaeger clients kubernetes infra packages: bin/testrun
-stories test-tools test-long: bin/testrun
+stories test-tools test-long race-quick: bin/testrun
 bin/testrun: $(wildcard .ci/testrun/*)
 	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
@@ -94,9 +94,11 @@ long_packages = $(sort $(shell $(long_lines) | cut -d' ' -f3))
 TOOLING := ./node/e2e/... ./node/cmd/kaibench ./node/internal/tools/packaging ./node/internal/tools/prove ./terraform \
   $(addprefix ./node/internal/test/,grouptest judge rig fleet/history fleet/simbucket)
 
+quick_tests = -skip 'Mutant|$(long_names)' -p $(TEST_JOBS) \
+  $$(go list ./... | grep -vxF "$$(go list $(SIMULATORS) $(TOOLING))")
+
 test: ## Run the quick unit tests
-	@$(GOTEST) -skip 'Mutant|$(long_names)' -p $(TEST_JOBS) -timeout 20m \
-	  $$(go list ./... | grep -vxF "$$(go list $(SIMULATORS) $(TOOLING))")
+	@$(GOTEST) -timeout 20m $(quick_tests)
 	@echo "make test-long runs the exhaustive unit tests, and make test-tools those of the tools."
 
 test-tools: ## Run the unit tests of the tools and of the checks themselves
@@ -121,6 +123,9 @@ seeds: ## Replace the pinned seeds that no longer catch their mutants; commit th
 
 race: ## Run the unit tests with the race detector (needs a C compiler; RACE=./...)
 	CGO_ENABLED=1 $(GOTEST) -race -skip Mutant -p $(TEST_JOBS) -timeout 45m $(RACE)
+
+race-quick: ## Run only the quick unit tests with the race detector
+	@CGO_ENABLED=1 $(GOTEST) -race -timeout 30m $(quick_tests)
 
 lint: ## Run gofmt, go vet, staticcheck and shellcheck; on new files also errcheck and the line length
 	@.dev/lint

@@ -151,7 +151,7 @@ func sweepCalls(t *testing.T, nodes int) {
 		}
 	})
 	// A sample has too few trials of each phase for that check.
-	if missed := s.skipped.Load(); s.sample.oneIn > 1 && missed > s.finished.Load() {
+	if missed := s.skipped.Load(); s.sample.Partial() && missed > s.finished.Load() {
 		t.Errorf("%d of the sample's %d faults were never injected", missed, missed+s.finished.Load())
 	}
 }

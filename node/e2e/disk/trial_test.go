@@ -35,7 +35,7 @@ type diskSweep struct {
 	dir      string
 	nodes    int    // with one, no replica hides a loss; with three, nothing may be lost
 	hasty    string // see buildHasty
-	sample   sample
+	sample   rig.Sample
 	slots    chan struct{}
 	prepared sync.Map // *diskImage to *preparedImage
 	finished atomic.Int64
@@ -47,7 +47,7 @@ type diskSweep struct {
 func newDiskSweep(t *testing.T, nodes int) *diskSweep {
 	rig.Wanted(t)
 	s := &diskSweep{t: t, dir: t.TempDir(), nodes: nodes, slots: make(chan struct{}, 2*concurrentTrials/(nodes+1))}
-	s.sample = sampleOf(t)
+	s.sample = rig.SampleOf(t)
 	var err error
 	if s.hasty, err = buildHasty(s.dir); err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func newDiskSweep(t *testing.T, nodes int) *diskSweep {
 
 // run runs a trial as a subtest of t once a slot is free, unless the sample omits it. It may be called concurrently.
 func (s *diskSweep) run(t *testing.T, name string, body func(*diskTrial)) {
-	if !s.sample.has(t.Name() + "/" + name) {
+	if !s.sample.Has(t.Name() + "/" + name) {
 		s.omitted.Add(1)
 		return
 	}

@@ -31,20 +31,24 @@ type signalSweep struct {
 	prefixes           atomic.Int64
 }
 
-// TestSignalSweep sends each signal before and after each request of each phase.
+// TestSignalSweep sends each signal before and after each request of each phase, or a sample of them.
 func TestSignalSweep(t *testing.T) {
-	sweepSignals(t, func(signalFault) bool { return true })
+	sample := rig.SampleOf(t)
+	sweepSignals(t, func(phase string, f signalFault) bool { return sample.Has(phase + "/" + f.String()) })
 }
 
 // TestSignalSample keeps to the writes that decide which cluster may serve.
 func TestSignalSample(t *testing.T) {
-	sweepSignals(t, func(f signalFault) bool {
+	sweepSignals(t, func(_ string, f signalFault) bool {
 		decides := f.request.writes() && strings.HasPrefix(f.request.object, "clusters_") && f.request.nth == 1
 		return decides && f.after == (f.signal == syscall.SIGKILL || f.outage)
 	})
 }
 
-func sweepSignals(t *testing.T, chosen func(signalFault) bool) {
+// faultFilter reports whether a fault is played in a phase.
+type faultFilter func(phase string, f signalFault) bool
+
+func sweepSignals(t *testing.T, chosen faultFilter) {
 	rig.Wanted(t)
 	s, bucketURL := &signalSweep{dir: t.TempDir(), slots: make(chan struct{}, concurrentSignalTrials)}, buckettest.S3(t)
 	var endpoint string
@@ -67,7 +71,7 @@ func sweepSignals(t *testing.T, chosen func(signalFault) bool) {
 }
 
 // sweepPhase lists the phase's requests in a run without a fault, and then plays the chosen faults at each.
-func (s *signalSweep) sweepPhase(t *testing.T, phase signalPhase, chosen func(signalFault) bool) {
+func (s *signalSweep) sweepPhase(t *testing.T, phase signalPhase, chosen faultFilter) {
 	survey := s.newTrial(rig.Prepare(t, 1), phase.from, signalFault{})
 	phase.run(survey)
 	survey.judge()
@@ -79,7 +83,7 @@ func (s *signalSweep) sweepPhase(t *testing.T, phase signalPhase, chosen func(si
 	var trials sync.WaitGroup
 	var played, missed atomic.Int64
 	for _, fault := range faultsAt(requests) {
-		if !chosen(fault) {
+		if !chosen(phase.name, fault) {
 			continue
 		}
 		s.slots <- struct{}{}
