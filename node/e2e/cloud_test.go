@@ -76,7 +76,7 @@ func TestAutoscaling(t *testing.T) { autoscaling(t, prepare(t, 5), "127.0.0.1") 
 // TestAutoscalingContainers is TestAutoscaling with containers for instances.
 func TestAutoscalingContainers(t *testing.T) {
 	b := rig.Boxes(t)
-	c := prepare(t, 5)
+	c := prepare(t, 5, "KAI_CLUSTER_SECRET="+keygen(t)) // containers are beyond loopback
 	b.Into(c.Cluster)
 	autoscaling(t, c, b.Host())
 }

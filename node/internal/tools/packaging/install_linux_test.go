@@ -157,6 +157,7 @@ func TestInstallFromPackage(t *testing.T) {
 	envFile := root + directive("EnvironmentFile")
 	examples := regexp.MustCompile(`KAI_\w+=.*`).FindAllString(read(t, envFile), -1)
 	env := append([]string{"env", "-i", "KAI_ADVERTISE=10.0.0.1"}, examples...)
+	env = append(env, "KAI_CLUSTER_SECRET="+strings.TrimSpace(command(t, root, kai, "keygen"))) // as the file says
 	contains(t, command(t, root, append(env, kai, "config")...), "rack-1")
 	check(t, os.WriteFile(envFile, []byte("KAI_ZONE=edited\n"), 0o600))
 	contains(t, dpkg("--install", filepath.Join(dist, deb)), "one node at a time")

@@ -80,7 +80,7 @@ func TestRelease(t *testing.T) {
 	render := func(chart string) string {
 		return command(t, dir, "helm", "template", "kai", chart, "--set=image=kai:v1,secret.create=false")
 	}
-	if render(chart) != render("../../../../terraform/helm") {
+	if render(chart) != render(filepath.Join(source, chartDir)) {
 		t.Error("the packaged chart renders other manifests than its source")
 	}
 
