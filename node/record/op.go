@@ -68,6 +68,15 @@ type Op struct {
 // Mutates reports whether the operation can change a record.
 func (op *Op) Mutates() bool { return op.Kind != Get }
 
+// NeedsValue reports whether the operation returns the stored value, or derives a new one from it.
+func (op *Op) NeedsValue() bool {
+	switch op.Kind {
+	case Set, Add, Replace, CompareAndSwap, Delete, Touch, Restore, Bury:
+		return false
+	}
+	return true
+}
+
 // Status is the outcome of an operation: a closed set, also on the wire between nodes.
 type Status uint8
 

@@ -214,11 +214,18 @@ func Check(key, enc []byte) error {
 	if len(enc) < headerLen {
 		return fmt.Errorf("%w: truncated to %d bytes", ErrCorrupt, len(enc))
 	}
-	if enc[0] != format && enc[0] != formatMarked {
-		return fmt.Errorf("%w: format %d, this build reads %d and %d", ErrCorrupt, enc[0], format, formatMarked)
-	}
-	if binary.LittleEndian.Uint32(enc[4:]) != checksum(key, enc) {
+	if knownFormat(enc) && binary.LittleEndian.Uint32(enc[4:]) != checksum(key, enc) {
 		return fmt.Errorf("%w: checksum mismatch", ErrCorrupt)
+	}
+	return checkHeader(enc)
+}
+
+func knownFormat(enc []byte) bool { return enc[0] == format || enc[0] == formatMarked }
+
+// checkHeader is Check without the checksum, for an encoding that has a whole header.
+func checkHeader(enc []byte) error {
+	if !knownFormat(enc) {
+		return fmt.Errorf("%w: format %d, this build reads %d and %d", ErrCorrupt, enc[0], format, formatMarked)
 	}
 	need, marks := valueAt(enc), peekMarks(enc)
 	extended := enc[2]&^bitCAS != 0

@@ -33,6 +33,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	c.opts.Arrivals.Warm(l.hash)
 	l.batch = append(l.batch[:0], m)
 	l.limitTo(l.batch)
+	l.headOnly = l.needsNoValue(l.batch)
 	b, ok := c.fromSticky(l, g, false)
 	if l.oversize != 0 {
 		m.decide(noMemory(l.oversize))
@@ -60,8 +61,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	if invariant.Enabled {
 		l.checkProposal(g, l.batch, f, b, id)
 	}
-	l.next.Ballot = b
-	l.enc = record.Append(l.enc[:0], l.key, &l.next)
+	l.encode(b)
 	timeout := c.roundTime(g, m.began, m.began, m.deadline, m.cutoff) // it began just now
 	r := c.rounds.Get().(*round)
 	r.reset(l.p, g, writeQuorum, message.Accept, m.began, timeout)

@@ -73,6 +73,8 @@ type lane struct {
 	wide     bool   // it uses a promise of the whole partition
 	limit    uint32 // of the current round; see limitTo
 	oversize uint64 // what the key holds, if a replica has refused the round for its limit
+	// headOnly says that the round may go without the stored value. sendsValue says that an earlier one has missed it.
+	headOnly, sendsValue bool
 	// unanimous says that all replies to the prepare, and a write quorum of them, had the same state.
 	unanimous bool
 	state     record.Record
@@ -287,7 +289,11 @@ func foldable(waiting []*mutation) int {
 func (l *lane) readState(r *round) error {
 	l.replaced = r.replaced
 	l.unanimous = r.atMax == r.ok && r.g.writes(r.atMax)
-	if len(r.state) == 0 && !r.max.IsZero() { // see recall
+	if r.recalls(l) {
+		l.takeLocal()
+		return nil
+	}
+	if len(r.state) == 0 && !r.max.IsZero() {
 		return record.ErrCorrupt
 	}
 	if l.state = (record.Record{}); len(r.state) == 0 {

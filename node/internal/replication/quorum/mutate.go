@@ -20,6 +20,7 @@ const lineageAge = 10
 func (c *Coordinator) decide(l *lane, batch []*mutation) {
 	why := failedDeadline
 	useSticky := true
+	l.sendsValue = false
 	_, first := c.group(l.hash)
 	c.extend(first, 0, batch) // for the time in the lane's queue
 	for try := 0; ; try++ {
@@ -145,6 +146,7 @@ type tried struct {
 func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) tried {
 	b, agreed, isSticky := record.Ballot{}, false, false
 	l.limitTo(batch)
+	l.headOnly = !l.sendsValue && l.needsNoValue(batch)
 	if useSticky && witnesses(g, batch) == 0 {
 		b, isSticky = c.fromSticky(l, g, true)
 		isSticky = isSticky && c.recallReplaced(l, batch)
@@ -179,6 +181,10 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 		return tried{}
 	}
 	if isSticky && !f.wrote { // a negative answer needs a quorum
+		return tried{again: true}
+	}
+	if l.prepared && !l.unanimous && l.keepsOmitted() { // some replicas need the value
+		l.sendsValue = true
 		return tried{again: true}
 	}
 	if f.mustWrite {
@@ -249,7 +255,6 @@ func (c *Coordinator) prepare(
 		}
 		return b, false, failedDeadline
 	}
-	r.recall(l)
 	if l.readState(r) != nil {
 		return b, false, failedCorrupt
 	}
@@ -368,8 +373,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	if invariant.Enabled {
 		l.checkProposal(g, batch, f, b, id)
 	}
-	l.next.Ballot = b
-	l.enc = record.Append(l.enc[:0], l.key, &l.next)
+	l.encode(b)
 	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc}
 	field.SetNextPromise(&req, next)
 	req.Arrival = l.nextReplaced

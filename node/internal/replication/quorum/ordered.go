@@ -207,6 +207,7 @@ func (b *batch) hold(life time.Duration) int {
 			Bulk: b.limit > BulkBytes,
 		}
 		field.SetSizeLimit(&prepare, uint32(b.limit))
+		k.headOnly = k.needsNoValue(k.batch)
 		field.SetKnownState(&prepare, b.s.c.offerState(k.lane, k.g, &k.batch[0].op, false))
 		b.ask(k, &prepare, bothQuorums, life)
 	}
@@ -232,18 +233,23 @@ func (b *batch) hold(life time.Duration) int {
 			continue
 		}
 		k.round.close()
-		k.round.recall(k.lane)
 		k.holders = k.round.ok
 		contested := (k.round.nacked&^k.round.beyond | k.round.busy | k.round.otherEpoch) & k.round.wanted
 		size := uint32(k.round.size)
 		if len(k.round.state) > 0 {
 			size = max(size, record.Holds(k.key, k.round.state))
+		} else if k.round.recalls(k.lane) {
+			size = max(size, record.Holds(k.key, k.local.record))
 		}
 		largest = max(largest, size)
 		if k.round.nacked|k.round.busy != 0 && int(size) <= b.limit {
 			b.refused++
 		}
 		if i >= held || contested != 0 || k.round.outdated != 0 || int(size) > b.limit || k.readState(k.round) != nil {
+			n = min(n, k.first)
+		}
+		// If the value stays, only the members that have it can accept.
+		if isOmitted(k.state.Value) && !k.g.writes(k.round.atMax) {
 			n = min(n, k.first)
 		}
 		k.agreed = b.s.c.settled(k.lane, k.g, k.batch, k.round.atMax)
@@ -310,8 +316,7 @@ func (b *batch) write(n int) {
 			if invariant.Enabled {
 				k.checkProposal(k.g, k.batch, k.fold, k.ballot, k.version)
 			}
-			k.next.Ballot = k.ballot
-			k.enc = record.Append(k.enc[:0], k.key, &k.next)
+			k.encode(k.ballot)
 			note := c.writeNote(k.lane, k.g, k.batch, k.fold, k.version)
 			accept := message.Request{Kind: message.Accept, Hold: true, Record: k.enc, Items: note}
 			accept.Arrival = k.nextReplaced

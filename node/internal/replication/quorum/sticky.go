@@ -113,13 +113,15 @@ type localRead struct {
 	ballot record.Ballot
 	size   uint64 // of a value beyond the request's limit
 	record []byte
-	room   []byte // backs record
+	// omitted, unless 0, is the length of the value that record lacks.
+	omitted int
+	room    []byte // backs record
 }
 
 // Done implements message.Completion.
 func (r *localRead) Done(call *message.Call) {
 	r.done, r.status, r.ballot, r.record = true, call.Reply.Status, call.Reply.Ballot, call.Reply.Record
-	r.size = field.Oversize(&call.Reply)
+	r.size, r.omitted = field.Oversize(&call.Reply), int(call.Reply.Omitted)
 }
 
 // fromSticky reports whether the Prepare can be skipped. If so, it fills l.state and returns the ballot to propose
@@ -144,7 +146,7 @@ func (c *Coordinator) fromSticky(l *lane, g *Group, mayBlock bool) (record.Ballo
 		l.state = record.Record{Floor: e.acc}
 		return next, e.absent == fingerprint(l.key) && (!read || l.local.ballot.IsZero())
 	case read && l.local.ballot == record.Ballot{Epoch: e.epoch, Stamp: e.acc} && len(l.local.record) > 0:
-		record.View(l.local.record, &l.state)
+		l.takeLocal()
 		return next, true
 	}
 	return record.Ballot{}, false
@@ -157,7 +159,7 @@ func (c *Coordinator) readLocal(l *lane, g *Group, mayBlock bool) bool {
 	defer c.recycle(call)
 	r.done = false
 	call.Request = message.Request{Kind: message.Read, Partition: l.p, Epoch: g.conf.Epoch, Hash: l.hash, Key: l.key,
-		InMemory: true, Unborn: true}
+		InMemory: true, Unborn: true, HeadOnly: l.headOnly}
 	field.SetSizeLimit(&call.Request, l.limit)
 	call.Completion, call.Room = r, r.room
 	local := g.members[g.self].replica
@@ -174,7 +176,7 @@ func (c *Coordinator) readLocal(l *lane, g *Group, mayBlock bool) bool {
 		defer timer.Stop()
 		select {
 		case read := <-w.done:
-			r.status, r.ballot, r.size, r.record = read.status, read.ballot, read.size, read.record
+			r.status, r.ballot, r.size, r.record, r.omitted = read.status, read.ballot, read.size, read.record, read.omitted
 		case <-timer.C:
 			return false
 		}
@@ -193,5 +195,6 @@ func (w diskRead) Done(call *message.Call) {
 	rep := &call.Reply
 	w.done <- localRead{
 		status: rep.Status, ballot: rep.Ballot, size: field.Oversize(rep), record: slices.Clone(rep.Record),
+		omitted: int(rep.Omitted),
 	}
 }

@@ -18,7 +18,7 @@ func (c *Coordinator) describeBefore(l *lane, g *Group, req *message.Request) {
 	if sum, ok := g.members[g.self].local.SumWith(l.p, l.hash, l.key, l.local.ballot); ok {
 		prior := field.Prior{Ballot: l.local.ballot, LeafSum: sum}
 		if len(l.local.record) > 0 {
-			prior.Holds = record.Holds(l.key, l.local.record)
+			prior.Holds = record.Holds(l.key, l.local.record) + uint32(l.local.omitted)
 		}
 		field.SetPriorState(req, prior)
 	}

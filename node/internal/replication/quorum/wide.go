@@ -96,7 +96,7 @@ func (c *Coordinator) fromWide(l *lane, g *Group, w *wide, mayBlock bool) (recor
 	}
 	l.state = record.Record{}
 	if len(l.local.record) > 0 {
-		record.View(l.local.record, &l.state)
+		l.takeLocal()
 	}
 	l.wide = true
 	c.counters.WideRounds.Add(1)

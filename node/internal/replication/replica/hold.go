@@ -128,6 +128,11 @@ func (r *Replica) refuseLargeUnread(call *message.Call, patient bool) bool {
 	if int(call.Partition) >= len(r.parts) {
 		return false
 	}
+	if offered := field.KnownState(&call.Request); !offered.IsZero() { // its value would be neither read nor sent
+		if b, _, known := r.peekHead(call.Partition, call.Hash, call.Key); !known || b == offered {
+			return false
+		}
+	}
 	_, bytes, known := r.storage.PeekBallot(call.Partition, call.Hash, call.Key)
 	if patient && !known {
 		r.counters.DiskReads.Add(1)

@@ -82,17 +82,50 @@ func (r *Replica) releaseLarge(reserved int64) {
 // preload brings the key of call into memory, so that the stripe's lock is not held while the disk works. Whatever
 // goes wrong here does so again where the key is read.
 func (r *Replica) preload(call *message.Call) (reserved int64, refused bool) {
-	peek := Storage.PeekHead
-	if call.Kind == message.Prepare || call.Touch || r.Unloaded(call.Partition) { // these will read the value
-		peek = Storage.PeekBallot
+	if r.headSuffices(call) {
+		return 0, false
 	}
-	if _, _, known := peek(r.storage, call.Partition, call.Hash, call.Key); known {
+	if _, _, known := r.storage.PeekBallot(call.Partition, call.Hash, call.Key); known {
 		return 0, false
 	}
 	buf := scratch.Get().(*[]byte)
 	read := r.getWithin((*buf)[:0], call.Partition, call.Hash, call.Key, limitOf(call))
 	returnScratch(buf, read.enc)
 	return read.reserved, read.skipped > 0 && r.refuseLarge(call, read.skipped)
+}
+
+// headSuffices reports whether a prepare or an accept needs no value, and the head of its key is in memory. It may read
+// that head from the disk.
+func (r *Replica) headSuffices(call *message.Call) bool {
+	offered := field.KnownState(&call.Request)
+	if call.Kind == message.Prepare && offered.IsZero() {
+		return false
+	}
+	b, holds, known := r.preloadHead(call)
+	switch {
+	case call.Kind == message.Prepare:
+		return known && b == offered
+	case lacksValue(call):
+		return known && r.takesTouch(call, int(holds)-len(call.Key))
+	}
+	return known
+}
+
+// preloadHead is Storage.PeekHead that first reads the head from the disk if need be. The head stays unknown if the
+// store does not cache it, as after damage: the caller then reads the whole record, and so verifies it.
+func (r *Replica) preloadHead(call *message.Call) (b record.Ballot, holds uint32, known bool) {
+	p, hash, key := call.Partition, call.Hash, call.Key
+	if r.Unloaded(p) {
+		return b, 0, false
+	}
+	if b, holds, known = r.storage.PeekHead(p, hash, key); known {
+		return b, holds, true
+	}
+	r.storage.Preload(p, hash, key, 1)
+	if b, holds, known = r.storage.PeekHead(p, hash, key); known { // otherwise the caller's read counts
+		r.counters.DiskReads.Add(1)
+	}
+	return b, holds, known
 }
 
 // readCold answers a Read whose key is not in memory, in a partition that is loaded. It waits for the disk.

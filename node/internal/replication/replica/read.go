@@ -21,6 +21,9 @@ func (r *Replica) read(call *message.Call, patient bool) {
 			return
 		}
 	}
+	if call.HeadOnly && r.readHead(call, patient) {
+		return
+	}
 	local := patient && !r.Unloaded(call.Partition)
 	enc, found, known, err := r.load(call.Partition, call.Hash, call.Key, call.Room[:0], patient && !local)
 	call.Room = enc
@@ -36,6 +39,28 @@ func (r *Replica) read(call *message.Call, patient bool) {
 	default:
 		r.aside(call)
 	}
+}
+
+// readHead answers a Read without reading a large value, and reports whether it could.
+func (r *Replica) readHead(call *message.Call, patient bool) bool {
+	if patient {
+		r.preloadHead(call)
+	}
+	head, omitted, known := r.copyHead(call, call.Room[:0])
+	if call.Room = head; known {
+		call.Reply.Omitted = uint32(omitted)
+		r.answerRead(call, head, len(head) > 0, patient, nil)
+	}
+	return known
+}
+
+// copyHead is Storage.CopyHead for the key of call. The head is empty if the key is absent.
+func (r *Replica) copyHead(call *message.Call, dst []byte) (head []byte, omitted int, known bool) {
+	if r.Unloaded(call.Partition) {
+		return dst, 0, false
+	}
+	head, omitted, _, known = r.storage.CopyHead(dst, call.Partition, call.Hash, call.Key)
+	return head, omitted, known
 }
 
 // answerRead answers a Read with the outcome of loading its key.

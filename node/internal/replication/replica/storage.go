@@ -18,6 +18,8 @@ type Storage interface {
 	PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool)
 	// PeekHead is PeekBallot that may also know a record whose value is not in memory.
 	PeekHead(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool)
+	// CopyHead is GetHead for the keys that PeekHead knows.
+	CopyHead(dst []byte, p ring.Partition, hash uint64, key []byte) (head []byte, omitted int, found, known bool)
 	// Get and its variants may read the disk. A failed checksum wraps record.ErrCorrupt.
 	Get(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error)
 	GetWithin(
@@ -32,8 +34,9 @@ type Storage interface {
 	// Put stages a write and copies what it needs. done is called exactly once, perhaps before Put returns, with nil
 	// when the write is durable. Until then Get and Peek answer without it.
 	Put(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) })
-	// Touch is Put for a record whose value has not changed.
-	Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) })
+	// Touch is Put for the head of a record that keeps the key's value of omitted bytes. TakesTouch must allow it.
+	Touch(p ring.Partition, hash uint64, key, head []byte, omitted int, done interface{ Committed(error) })
+	TakesTouch(p ring.Partition, omitted int) bool
 	// Purge removes a record, in the order of the Puts. Afterwards the key was never written.
 	Purge(p ring.Partition, hash uint64, key []byte, done interface{ Committed(error) })
 

@@ -15,7 +15,7 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 	whole.Room = nil
 	whole.Touch = !r.Unloaded(call.Partition) // the store may lack what the origin has
 	head := call.Request.Record
-	if record.HeadLen(head) < len(head) { // it has not crossed the network, or has been completed before
+	if !lacksValue(call) { // this node's coordinator has read the value, or it has been added before
 		r.accept(&whole, patient)
 		return
 	}
@@ -28,8 +28,13 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 	}
 	st.mu.Unlock()
 	buf := scratch.Get().(*[]byte)
-	enc, _, known, err := r.load(call.Partition, call.Hash, call.Key, (*buf)[:0], patient)
+	enc, omitted, known := r.copyHead(call, (*buf)[:0])
 	defer func() { returnScratch(buf, enc) }()
+	var err error
+	if !known || !whole.Touch || !r.takesTouch(call, omitted) {
+		omitted = 0
+		enc, _, known, err = r.load(call.Partition, call.Hash, call.Key, enc[:0], patient)
+	}
 	if !known && !patient {
 		r.aside(call)
 		return
@@ -37,12 +42,17 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 	// A duplicate finds its own state. The checksum alone would not identify the value: a client can make two collide.
 	held := record.PeekBallot(enc)
 	same := held == field.TouchedState(&call.Request) || held == record.PeekBallot(head)
-	enc = slices.Replace(enc, 0, record.HeadLen(enc), head...)
-	whole.Request.Record = enc
+	var intact bool
+	if omitted > 0 {
+		intact = record.KeepsValue(call.Key, head, enc, omitted)
+	} else {
+		enc = slices.Replace(enc, 0, record.HeadLen(enc), head...)
+		whole.Request.Record, intact = enc, record.Check(call.Key, enc) == nil
+	}
 	switch {
 	case err != nil:
 		r.refuse(call, err)
-	case !same || record.Check(call.Key, whole.Request.Record) != nil:
+	case !same || !intact:
 		r.nack(call, held)
 	default:
 		r.accept(&whole, patient)
@@ -51,11 +61,31 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 	call.Completion.Done(call)
 }
 
-// put stages the record of call in the place of the state at the given ballot. Its stripe is locked.
-func (r *Replica) put(call *message.Call, replaced record.Ballot, c *commit) {
-	if call.Touch && replaced == field.TouchedState(&call.Request) {
-		r.storage.Touch(call.Partition, call.Hash, call.Key, call.Request.Record, c)
+// lacksValue reports whether call is a touch that has only the head of its record.
+func lacksValue(call *message.Call) bool {
+	return call.Touch && record.HeadLen(call.Request.Record) == len(call.Request.Record)
+}
+
+// takesTouch reports whether the store needs only the head of a touch whose value has that length.
+func (r *Replica) takesTouch(call *message.Call, omitted int) bool {
+	return !record.Internal(call.Key) && r.storage.TakesTouch(call.Partition, omitted)
+}
+
+// holdsAfter returns what the key of an accept holds once that has replaced acc.
+func holdsAfter(call *message.Call, acc state) uint32 {
+	if lacksValue(call) {
+		return acc.holds
+	}
+	return record.Holds(call.Key, call.Request.Record)
+}
+
+// put stages the record of call in the place of acc. Its stripe is locked.
+func (r *Replica) put(call *message.Call, acc state, c *commit) {
+	enc, omitted := call.Request.Record, int(acc.holds)-len(call.Key)
+	keeps := call.Touch && acc.ballot == field.TouchedState(&call.Request) && omitted > 0
+	if keeps && (lacksValue(call) || r.takesTouch(call, omitted)) {
+		r.storage.Touch(call.Partition, call.Hash, call.Key, enc[:record.HeadLen(enc)], omitted, c)
 		return
 	}
-	r.storage.Put(call.Partition, call.Hash, call.Key, call.Request.Record, c)
+	r.storage.Put(call.Partition, call.Hash, call.Key, enc, c)
 }

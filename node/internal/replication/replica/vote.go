@@ -85,7 +85,7 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 		call.Completion.Done(call)
 		return
 	}
-	enc, found, known, err := r.load(call.Partition, call.Hash, call.Key, call.Room[:0], patient)
+	enc, found, known, err := r.loadForPrepare(call, patient)
 	call.Room = enc
 	if !known {
 		st.mu.Unlock()
@@ -130,6 +130,17 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 	r.tellEra(call)
 	st.mu.Unlock()
 	r.whenCovered(call, call.Request.Ballot)
+}
+
+// loadForPrepare is load into call.Room. It leaves out the value of a state that the reply will not carry.
+func (r *Replica) loadForPrepare(call *message.Call, patient bool) (enc []byte, found, known bool, err error) {
+	enc = call.Room[:0]
+	if offered := field.KnownState(&call.Request); !offered.IsZero() {
+		if enc, _, known = r.copyHead(call, enc); known && record.PeekBallot(enc) == offered {
+			return enc, true, true, nil
+		}
+	}
+	return r.load(call.Partition, call.Hash, call.Key, enc[:0], patient)
 }
 
 // exchangeMarks adds the mark of the key's state to the reply to a prepare, and notes a delete that finds no value.
@@ -232,6 +243,8 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 		r.nack(call, promised)
 	case readable && b.Less(acc.ballot):
 		r.nack(call, acc.ballot)
+	case lacksValue(call) && (!readable || acc.ballot != field.TouchedState(&call.Request)):
+		r.nack(call, acc.ballot) // another write has replaced the value since touch has checked it
 	case decision.Untimely(call.Key, call.Request.Record):
 		r.nack(call, b)
 	case !r.opts.Fence.Staged(top.Stamp.Ticks()):
@@ -257,7 +270,8 @@ func (r *Replica) take(st *stripe, call *message.Call, top, b record.Ballot, acc
 			call.Completion.Done(call)
 			return
 		}
-		part, bytes := &r.parts[call.Partition], int64(len(call.Key)+len(call.Request.Record))
+		part := &r.parts[call.Partition]
+		bytes := int64(record.HeadLen(call.Request.Record)) + max(int64(holdsAfter(call, acc)), int64(len(call.Key)))
 		part.mortalBytes.Add(bytes)
 		part.mortals.Add(1)
 		if acc.ballot.IsZero() {
@@ -335,7 +349,7 @@ func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc st
 func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc state, readable bool) *commit {
 	now := state{ballot: b}
 	if !b.IsZero() {
-		now.holds = record.Holds(call.Key, call.Request.Record)
+		now.holds = holdsAfter(call, acc)
 		r.opts.Arrivals.Put(call.Hash, record.PeekVersion(call.Request.Record), call.Arrival)
 	}
 	if !readable { // what is damaged was counted, if at all, as something like this
@@ -367,7 +381,7 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	if b.IsZero() {
 		r.storage.Purge(call.Partition, call.Hash, call.Key, c)
 	} else {
-		r.put(call, acc.ballot, c)
+		r.put(call, acc, c)
 	}
 	if c.inPut.CompareAndSwap(true, false) {
 		return nil

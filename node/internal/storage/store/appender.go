@@ -33,13 +33,13 @@ type appender struct {
 
 // batch is what one swap hands to the committer. Its first entry is a mark, to be filled in.
 type batch struct {
-	runs   []run
-	items  []item
-	bytes  int64
-	kept   int64 // bytes that its touches take in memory only
-	meta   bool  // holds a meta entry: must be synced
-	purges int64
-	mark   run // the place of the mark
+	runs     []run
+	items    []item
+	bytes    int64
+	reserved int64 // bytes that its touches reserve in chunks
+	meta     bool  // holds a meta entry: must be synced
+	purges   int64
+	mark     run // the place of the mark
 }
 
 // run is a stretch of a chunk that goes to one place in one segment.
@@ -82,7 +82,7 @@ func (ap *appender) append(e *entry, done interface{ Committed(error) }) (first 
 	b := ap.batch
 	b.items = append(b.items, item{done, r, a, a.staged})
 	b.bytes += int64(n)
-	b.kept += int64(e.kept())
+	b.reserved += int64(e.reserved)
 	switch e.kind {
 	case kindMeta:
 		b.meta = true
@@ -112,7 +112,7 @@ func (ap *appender) admit(e *entry, n int, first bool) error {
 		return ErrBusy // it would wait for the table, which waits for descriptors
 	}
 	// An entry that is larger than the queue would never find it empty enough while others write.
-	if !first && (ap.batch.bytes+ap.batch.kept >= ap.s.opts.QueueBytes ||
+	if !first && (ap.batch.bytes+ap.batch.reserved >= ap.s.opts.QueueBytes ||
 		len(ap.batch.items) >= ap.s.opts.QueueEntries) {
 		return ErrBusy
 	}
@@ -169,16 +169,16 @@ func (ap *appender) placeMark() {
 }
 
 func (ap *appender) write(e *entry, n int) ref {
-	if need := n + e.kept(); ap.chunk == nil || ap.chunk.used+ap.chunk.kept+need > len(ap.chunk.buf) {
+	if need := n + int(e.reserved); ap.chunk == nil || ap.chunk.used+ap.chunk.reserved+need > len(ap.chunk.buf) {
 		ap.chunk = ap.s.chunks.get(ap.nextID, need)
 		ap.s.window.slot(ap.nextID).Store(ap.chunk)
 		ap.nextID++
 	}
 	c, from := ap.chunk, ap.chunk.used
-	c.used += n
+	c.used, c.reserved = c.used+n, c.reserved+int(e.reserved)
 	if e.omitted > 0 {
 		var room [record.Overhead + touchTrailerLen]byte
-		logged := c.keepWhole(e, room[:0])
+		logged := e.logged(room[:0])
 		e = &logged
 	}
 	e.put(c.buf[from:c.used], ap.seg.seed, uint32(ap.off))
@@ -200,7 +200,7 @@ func (ap *appender) swap() *batch {
 	clear(next.items) // holds on to no completion
 	clear(next.runs)
 	next.items, next.runs, next.bytes, next.meta = next.items[:0], next.runs[:0], 0, false
-	next.purges, next.kept = 0, 0
+	next.purges, next.reserved = 0, 0
 	ap.batch, ap.other = next, b
 	return b
 }

@@ -84,7 +84,11 @@ func (s *Store) applySome(least int64) bool {
 	s.liveMu.Unlock()
 	rows := s.collect(chunks, durable)
 	written := s.cacheVersions.copy() // the rows may be dropped as soon as they are in the table
-	if err := s.applyRows(rows); err != nil {
+	err := s.completeTouches(rows)
+	if err == nil {
+		err = s.applyRows(rows)
+	}
+	if err != nil {
 		if !s.aborted() {
 			s.fail("write to the table", err)
 		}
@@ -136,8 +140,7 @@ func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 			sh.mu.Lock()
 			newest := sh.newestRef(s.window, &e)
 			needed := newest == r || newest.chunk() >= durable
-			// A touch has no value in the log, so it cannot stand in for an earlier large record.
-			needed = needed || len(e.value) >= s.opts.BlobBytes && s.window.at(newest).omitted > 0
+			needed = needed || sh.holders[r] == r // a later touch has no value of its own
 			sh.mu.Unlock()
 			if needed {
 				rows = append(rows, e.row())

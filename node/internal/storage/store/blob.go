@@ -264,21 +264,33 @@ func (b *blobs) apply(rows []Row) (err error) {
 	}
 	defer func() { b.failure = err }()
 	freed := map[uint64]entries{}
-	var buf, enc []byte
+	var buf []byte
 	var placed []*Row
 	var spread runs
 	used, _ := b.usage()
-	for i, r := range rows {
+	lookUp := used > 0 || b.heads.inUse()
+	for i := range rows {
+		r := &rows[i]
 		if r.Key[0] != spaceRecord {
 			continue
 		}
-		old, ok := pointer{}, false
-		if used > 0 {
-			if old, ok, err = b.replaced(&buf, r.Key); err != nil {
-				return err
+		var old pointer
+		var ok, existed bool
+		if isTouch(r.Value) { // the collector may have moved its value to the table since completeTouches
+			if err := b.complete(&buf, r); err != nil {
+				return fmt.Errorf("store: read a touched record: %w", err)
 			}
 		}
-		if ok && b.share(&enc, &rows[i], old) {
+		if isTouch(r.Value) {
+			old, err = parsePointer(r.Key, buf)
+			ok, existed = true, true
+		} else if lookUp {
+			old, ok, existed, err = b.replaced(&buf, r.Key)
+		}
+		if err != nil {
+			return err
+		}
+		if b.heads.willWrite(*r, existed); isTouch(r.Value) && b.share(r, old) {
 			continue
 		}
 		if ok {
@@ -287,12 +299,14 @@ func (b *blobs) apply(rows []Row) (err error) {
 			b.freed.Add(old.entrySize(r.Key))
 			b.freeing.Add(-min(old.entrySize(r.Key), max(b.freeing.Load(), 0)))
 		}
+		if existed && r.Delete {
+			*r = badgertable.DeletePresent(r.Key)
+		}
 		if ok && r.Delete {
-			rows[i] = badgertable.DeletePresent(r.Key)
 			b.notePurged(old.file)
 		}
-		if b.takes(r) {
-			placed = append(placed, &rows[i])
+		if b.takes(*r) {
+			placed = append(placed, r)
 			spread.add(r.Key, len(r.Value))
 		}
 	}
@@ -307,20 +321,23 @@ func (b *blobs) apply(rows []Row) (err error) {
 			return fmt.Errorf("store: write blob file: %w", err)
 		}
 	}
-	return b.commit(rows, freed, nil)
+	if err = b.commit(rows, freed, nil); err == nil {
+		b.heads.extendFilter(b.table)
+	}
+	return err
 }
 
-// replaced is current for a row that is about to be written. A damaged row must stay writable, and counts as no pointer.
-// The daily check finds the garbage that it hides.
-func (b *blobs) replaced(buf *[]byte, key []byte) (p pointer, ok bool, err error) {
+// replaced is current for a row that is about to be written, and also reports whether the key has an intact row. A
+// damaged row must stay writable, and counts as no pointer. The daily check finds the garbage that it hides.
+func (b *blobs) replaced(buf *[]byte, key []byte) (p pointer, ok, existed bool, err error) {
 	p, ok, err = b.current(buf, key)
 	for b.fds.patient(err) {
 		p, ok, err = b.current(buf, key)
 	}
 	if errors.Is(err, record.ErrCorrupt) {
-		err = nil
+		return p, false, false, nil
 	}
-	return p, ok, err
+	return p, ok, len(*buf) > 0, err
 }
 
 // commit syncs the writer and applies rows, which replace the pointers to the freed entries of each file. The rows of

@@ -116,6 +116,11 @@ func parsePointer(key, b []byte) (pointer, error) {
 	if len(b) < sharedHeaderLen || binary.LittleEndian.Uint32(b[1:]) != taggedSum(key, b) {
 		return pointer{}, errBadPointer
 	}
+	return viewPointer(b), nil
+}
+
+// viewPointer is parsePointer for a pointer that has been checked.
+func viewPointer(b []byte) pointer {
 	p := pointer{
 		file: binary.LittleEndian.Uint64(b[5:]), offset: binary.LittleEndian.Uint32(b[13:]),
 		length: uint32(pointedLength(b)), head: b[pointerHeaderLen:],
@@ -124,7 +129,7 @@ func parsePointer(key, b []byte) (pointer, error) {
 	if b[0] == sharedTag {
 		p.shared, p.stored, p.head = true, binary.LittleEndian.Uint32(b[pointerHeaderLen:]), b[sharedHeaderLen:]
 	}
-	return p, nil
+	return p
 }
 
 // pointedLength returns the length of the record of an encoded pointer.
@@ -335,7 +340,7 @@ func (d blobDisk) open(name string, flag int) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	noReadAhead(f) // the neighbors of a record are of no use to a get, and scans announce their reads
+	forRandomReads(f) // the neighbors of a record are of no use to a get, and scans announce their reads
 	return bufferedFile{&osFile{File: f}}, nil
 }
 

@@ -22,6 +22,8 @@ type blobHandles struct {
 	disk Disk
 	most int
 
+	reading atomic.Int32 // calls of readAt in progress
+
 	mu     sync.Mutex // not held across I/O
 	open   []*blobFile
 	closed bool
@@ -35,6 +37,8 @@ type blobHandle struct {
 
 // readAt fills b. Without a descriptor, the error wraps ErrBusy.
 func (h *blobHandles) readAt(f *blobFile, b []byte, off int64) error {
+	h.reading.Add(1)
+	defer h.reading.Add(-1)
 	for {
 		file, own := f.reader.Load(), false
 		if file == nil {
@@ -57,6 +61,22 @@ func (h *blobHandles) readAt(f *blobFile, b []byte, off int64) error {
 			return fmt.Errorf("%w: cannot read blob file %s: %w", record.ErrCorrupt, blobName(f.id), err)
 		}
 	}
+}
+
+// maxWaitingReads is the number of reads in progress from which readCached does not try. An attempt that fails may
+// queue a request, and would block if a disk that hangs had taken too many.
+const maxWaitingReads = 8
+
+// readCached is readAt that fails rather than wait for the disk.
+func (h *blobHandles) readCached(f *blobFile, b []byte, off int64) bool {
+	file := f.reader.Load()
+	if file == nil || h.reading.Load() >= maxWaitingReads {
+		return false
+	}
+	if !f.used.Load() {
+		f.used.Store(true)
+	}
+	return (*file).ReadCached(b, off)
 }
 
 // willRead announces a read. Whatever fails here does so again in that read.

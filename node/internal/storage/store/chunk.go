@@ -15,7 +15,8 @@ type chunk struct {
 	id   uint64
 	buf  []byte
 	used int // appender only
-	kept int // appender only: the bytes at the end of buf that hold the whole records of touches
+	// reserved is the bytes that touches leave unused; appender only.
+	reserved int
 	// published is how far its entries are committed and visible.
 	published atomic.Int64
 	// finished: nothing will be added. Guarded by Store.liveMu, like end.
@@ -110,6 +111,12 @@ func (w window) slot(id uint64) *atomic.Pointer[chunk] { return &w[id&uint64(len
 
 // load is at into the caller's entry, without its hash.
 func (w window) load(e *entry, r ref) { *e, _ = entryAt(w.slot(r.chunk()).Load().buf[r.offset():]) }
+
+// valueAt returns the value of an entry that is no touch.
+func (w window) valueAt(r ref) []byte {
+	e, _ := loggedAt(w.slot(r.chunk()).Load().buf[r.offset():])
+	return e.value
+}
 
 // at returns the entry of a ref that an index holds.
 func (w window) at(r ref) entry {

@@ -34,6 +34,8 @@ type File = interface {
 	WriteSync(p []byte, off int64) error
 	// Sync makes all writes durable. After an error the content is unknown.
 	Sync() error
+	// ReadCached fills p if that takes no waiting for the disk, and reports whether it has.
+	ReadCached(p []byte, off int64) bool
 	// WillRead announces that a range will be read soon. It is only advice.
 	WillRead(off, length int64)
 	Size() (int64, error)

@@ -150,6 +150,9 @@ type osFile struct {
 // WillRead implements File.
 func (f *osFile) WillRead(off, length int64) { willNeed(f.File, off, length) }
 
+// ReadCached implements File.
+func (f *osFile) ReadCached(p []byte, off int64) bool { return readCached(f.File, p, off) }
+
 // WriteAt implements File. The writes of small batches are too short to tell Go's scheduler. The header of a segment is one of many, and
 // written with KAI_DURABILITY=always, too, where nothing else may hold up the garbage collector while a file system is frozen.
 func (f *osFile) WriteAt(p []byte, off int64) (n int, err error) {

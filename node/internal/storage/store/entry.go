@@ -46,8 +46,10 @@ type entry struct {
 	hash  uint64
 	key   []byte
 	value []byte
-	// omitted is how many bytes at the end of a record are not logged: see Store.Touch.
+	// omitted, unless 0, is the length of a touch's value. The field value then has only its head.
 	omitted uint32
+	// reserved is the room that a touch takes in its chunk beyond its size: see Store.reserveFor.
+	reserved uint32
 }
 
 const (
@@ -63,17 +65,9 @@ func entrySize(key, value int) int { return (entryHeaderLen + key + value + 7) &
 // size is the length of e in the log.
 func (e *entry) size() int {
 	if e.omitted > 0 {
-		return entrySize(len(e.key), len(e.value)-int(e.omitted)+touchTrailerLen)
+		return entrySize(len(e.key), len(e.value)+touchTrailerLen)
 	}
 	return entrySize(len(e.key), len(e.value))
-}
-
-// kept is how many bytes e takes in its chunk beyond its size.
-func (e *entry) kept() int {
-	if e.omitted > 0 {
-		return len(e.value)
-	}
-	return 0
 }
 
 // put encodes e into buf, which has e.size() bytes.
@@ -93,12 +87,10 @@ func (e *entry) put(buf []byte, seed uint32, off uint32) {
 	binary.LittleEndian.PutUint32(buf, crc32.Update(seed, castagnoli, buf[4:end]))
 }
 
-// entryAt reads the entry at the start of buf, which is the rest of a chunk. The entry aliases buf.
+// entryAt reads the entry at the start of buf, which is in a chunk. The entry aliases buf.
 func entryAt(buf []byte) (e entry, size int) {
 	e, size = loggedAt(buf)
-	if e.kind == kindTouch {
-		e.findWhole(buf)
-	}
+	e.fromLog()
 	return e, size
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -27,6 +28,10 @@ func (s *Store) get(dst []byte, want *entry, how reading) (enc []byte, found boo
 		if l.known {
 			return enc, l.found, nil
 		}
+		if how.limit != 0 && l.omitted > how.limit {
+			return enc, false, tooLarge(l.omitted)
+		}
+		touch := bytes.Clone(enc[len(dst):])
 		if tableKey == nil {
 			tableKey = want.tableKey(make([]byte, 0, recordPrefixLen+len(want.key)))
 		}
@@ -37,6 +42,9 @@ func (s *Store) get(dst []byte, want *entry, how reading) (enc []byte, found boo
 		}
 		if _, skipped := errors.AsType[tooLarge](err); skipped {
 			return enc, false, err
+		}
+		if err == nil && l.omitted > 0 {
+			enc, err = joinTouch(enc, len(dst), want.key, touch)
 		}
 		value := enc[len(dst):]
 		_, inBlob := errors.AsType[blobError](err)
@@ -67,12 +75,14 @@ func (s *Store) keep(want *entry, value []byte, found, good bool, l lookup) bool
 	if sh.seq != l.seq {
 		return false
 	}
-	if invariant.Enabled {
+	if invariant.Enabled && l.omitted == 0 {
 		s.checkFill(sh, want)
 	}
 	if good && want.kind == kindRecord {
 		e := *want
-		e.value = value
+		if e.value = value; l.omitted > 0 {
+			e.hash = besideTouch(e.hash)
+		}
 		sh.keep(&e, found, l.version)
 	}
 	return true

@@ -16,6 +16,12 @@ type heads struct {
 	shards []headShard
 	memory *arena
 	state  atomic.Int32
+
+	// These belong to the filter of absent keys (heads_filter.go). Store.applyMu guards the counts.
+	covered     atomic.Pointer[[]byte]
+	filterWords int
+	counted     int // rows in the filter
+	missed      int // new rows of this batch that it does not cover
 }
 
 // The states of heads. It never returns to an earlier one.
@@ -30,13 +36,14 @@ type headShard struct {
 	writes uint64 // counts the rows that were followed
 	index  index[where]
 	cache  cache
+	filter []byte // nil unless heads are in use
 }
 
 const (
 	// headsShare is the fraction of Options.CacheBytes that heads may borrow. Table indexes take at most the rest.
 	headsShare = 4
 	// leastHeadShard is the smallest memory in which a cache works.
-	leastHeadShard = 2 << 10
+	leastHeadShard = 4 << 10
 
 	// An entry is a pointer as the table has it, or it describes a record that lies in the table itself:
 	//
@@ -55,19 +62,33 @@ var absentEntry = []byte{0: absentTag, 63: 0}
 func newHeads(cacheBytes int64) *heads {
 	size := cacheBytes / headsShare
 	h := &heads{shards: make([]headShard, min(numShards, size/leastHeadShard)), memory: newArena(size)}
+	h.covered.Store(&[]byte{spaceRecord})
 	for i := range h.shards {
-		sh := &h.shards[i]
-		sh.cache.init(&sh.index, h.memory, size/int64(len(h.shards)))
+		sh, share := &h.shards[i], size/int64(len(h.shards))
+		sh.cache.init(&sh.index, h.memory, share-share/filterShare)
+		h.filterWords += int(share / filterShare / filterWord)
 	}
 	return h
 }
 
 // use starts the cache. No write of the table may be in progress.
 func (h *heads) use() {
-	if len(h.shards) > 0 {
-		h.state.CompareAndSwap(headsUnused, headsInUse)
+	if len(h.shards) == 0 || !h.state.CompareAndSwap(headsUnused, headsInUse) {
+		return
+	}
+	for i := range h.shards {
+		sh := &h.shards[i]
+		sh.mu.Lock()
+		if h.inUse() {
+			sh.filter = h.memory.alloc(h.filterWords / len(h.shards) * filterWord)
+		}
+		sh.mu.Unlock()
 	}
 }
+
+func (h *heads) inUse() bool { return h.state.Load() == headsInUse }
+
+func (h *heads) distrusted() bool { return h.state.Load() == headsDistrusted }
 
 // distrust stops the cache for the rest of the run. Repair must see what the disk has, not what it should have.
 func (h *heads) distrust() {
@@ -77,7 +98,7 @@ func (h *heads) distrust() {
 	for i := range h.shards {
 		sh := &h.shards[i]
 		sh.mu.Lock()
-		sh.index, sh.cache = index[where]{}, cache{} // a cache without blocks takes nothing
+		sh.index, sh.cache, sh.filter = index[where]{}, cache{}, nil // a cache without blocks takes nothing
 		sh.mu.Unlock()
 	}
 	releasePages(h.memory.mem, 0, len(h.memory.mem))
@@ -85,7 +106,7 @@ func (h *heads) distrust() {
 
 // bytes returns the memory that the entries have taken.
 func (h *heads) bytes() int64 {
-	if h.state.Load() != headsInUse {
+	if !h.inUse() {
 		return 0
 	}
 	return h.memory.allocated()
@@ -102,7 +123,7 @@ func (h *heads) locate(tableKey []byte) (*headShard, entry) {
 }
 
 func (h *heads) shard(hash uint64) *headShard {
-	if h.state.Load() != headsInUse {
+	if !h.inUse() {
 		return nil
 	}
 	return &h.shards[hash%uint64(len(h.shards))]
@@ -173,23 +194,25 @@ func splitHeadEntry(cached []byte) (head []byte, omitted int) {
 	return head, pointedLength(cached) - len(head)
 }
 
-// ballot is Store.PeekHead for a key that the overlay lacks. The absence of a row says nothing about base files.
-func (h *heads) ballot(want *entry) (b record.Ballot, holds uint32, known bool) {
+// entry is headShard.get that also asks the filter. The caller holds the mutex of sh.
+func (h *heads) entry(sh *headShard, e *entry, tableKey []byte) []byte {
+	cached := sh.get(e)
+	if cached == nil && h.lacks(sh, e.hash, tableKey) {
+		return absentEntry
+	}
+	return cached
+}
+
+// peek appends the entry of a key to dst, if there is one.
+func (h *heads) peek(dst []byte, want *entry) []byte {
 	sh := h.shard(want.hash)
 	if sh == nil {
-		return b, 0, false
+		return dst
 	}
+	var room [recordPrefixLen + record.MaxInternalKey]byte
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	cached := sh.get(want)
-	if cached == nil || cached[0] == absentTag {
-		return b, 0, false
-	}
-	head, omitted := splitHeadEntry(cached)
-	if holds = record.Holds(want.key, head); holds > 0 {
-		holds += uint32(omitted)
-	}
-	return record.PeekBallot(head), holds, true
+	return append(dst, h.entry(sh, want, appendTableKey(room[:0], want.p, want.key))...)
 }
 
 // read is table.Get through the cache. With headOnly, a record that lies in the table may come without its value.
@@ -200,7 +223,7 @@ func (h *heads) read(table Table, dst, tableKey []byte, headOnly bool) (row []by
 	}
 	sh.mu.Lock()
 	writes := sh.writes
-	row, found, known := appendCachedRow(dst, sh.get(&e), headOnly)
+	row, found, known := appendCachedRow(dst, h.entry(sh, &e, tableKey), headOnly)
 	sh.mu.Unlock()
 	if known {
 		return row, found, nil

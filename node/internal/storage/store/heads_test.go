@@ -47,7 +47,7 @@ func (c *lookupCounter) Get(dst, key []byte) ([]byte, bool, error) {
 }
 
 // Every step finds the record cache empty, and is applied before the next.
-func TestSessionNeedsOneLookup(t *testing.T) {
+func TestSessionNeedsNoLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := &lookupCounter{Table: memstore.NewTable()}
 		s, stop := running(t, headOptions(table))
@@ -77,8 +77,8 @@ func TestSessionNeedsOneLookup(t *testing.T) {
 		}
 		purge(t, s, key)
 		flushed(t, s)
-		if n := table.lookups.Load(); n != 1 {
-			t.Errorf("%d lookups, want only that of the new key", n)
+		if n := table.lookups.Load(); n != 0 {
+			t.Errorf("%d lookups", n)
 		}
 		if n := got(t, s, key); n != 0 {
 			t.Errorf("the purged key holds %d", n)
@@ -100,7 +100,7 @@ func TestHeadsDescribeRecordsInTheTable(t *testing.T) {
 			t.Errorf("ballot %d, %d bytes, known %t, %v", stamp, holds, known, err)
 		}
 		s.invalidate(p)
-		if _, _, known := s.PeekHead(p, hash, []byte("the same hash")); known {
+		if b, _, _ := s.PeekHead(p, hash, []byte("the same hash")); !b.IsZero() {
 			t.Error("another key was answered by its hash")
 		}
 	})
@@ -121,8 +121,8 @@ func TestHeadsAreBounded(t *testing.T) {
 					t.Fatalf("key %d holds %d", i, n)
 				}
 			}
-			if bytes := s.blobs.heads.bytes(); bytes != most {
-				t.Errorf("with values of %d bytes, heads take %d bytes, want %d", pad, bytes, most)
+			if bytes := s.blobs.heads.bytes(); bytes > most || bytes < most*9/10 {
+				t.Errorf("with values of %d bytes, heads take %d bytes, want up to %d", pad, bytes, most)
 			}
 		})
 	}

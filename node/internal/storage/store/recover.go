@@ -345,13 +345,10 @@ func (r *replay) damaged(proof string) error {
 }
 
 func (r *replay) add(e *entry) error {
-	if e.kind == kindTouch {
-		return r.addTouch(e)
-	}
-	row := e.row()
-	row.Value = bytes.Clone(row.Value)
+	e.fromLog()
+	row := r.rowOf(e)
 	r.rows[string(row.Key)] = row
-	r.bytes += e.size()
+	r.bytes += e.size() + int(e.omitted) // completeTouches may read the value
 	if r.bytes < replayBytes {
 		return nil
 	}
@@ -371,6 +368,9 @@ func (r *replay) apply() error {
 		rows = append(rows, row)
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return bytes.Compare(a.Key, b.Key) })
+	if err := r.s.completeTouches(rows); err != nil {
+		return fmt.Errorf("store: replay the log: %w", err)
+	}
 	r.s.log.Info("store_log_replayed", "rows", len(rows), "bytes", r.bytes)
 	// The position is left to begin if a crash must not skip the damage, or if this start may yet fail and leave an
 	// export to read these rows from the log.

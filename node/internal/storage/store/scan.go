@@ -91,8 +91,11 @@ type merge struct {
 	fresh   []Row            // what is left of the overlay
 	base    *basefile.Cursor // nil until the table's view is fixed
 	rest    pointer
-	records int64 // read from any layer
+	joined  []byte // see touchedRow
+	records int64  // read from any layer
 	litter  bool
+
+	tableAhead bool // the table may have writes that fresh lacks
 }
 
 func (m *merge) run() error {
@@ -135,6 +138,9 @@ func (m *merge) tableRow(tableKey, enc []byte) (err error) {
 		return err
 	}
 	if len(m.fresh) > 0 && bytes.Equal(m.fresh[0].Key, key) {
+		if isTouch(m.fresh[0].Value) {
+			return m.touchedRow(tableKey, enc)
+		}
 		return nil // the next call reports the newer one
 	}
 	id, marked := parseMarker(tableKey, enc)
@@ -176,6 +182,7 @@ func (m *merge) reach(limit []byte) (err error) {
 				return errLayersChanged
 			}
 			m.check.abandon()
+			m.tableAhead = true
 		}
 		if m.base, err = m.files.Seek(m.after); err != nil {
 			return m.baseFailed(err)
@@ -186,7 +193,9 @@ func (m *merge) reach(limit []byte) (err error) {
 		if err := m.reachBase(row.Key); err != nil {
 			return err
 		}
-		if err = m.hide(row.Key); err == nil && !row.Delete {
+		if err = m.hide(row.Key); err == nil && isTouch(row.Value) {
+			err = m.lostTouch(row.Key)
+		} else if err == nil && !row.Delete {
 			err = m.report(row.Key, row.Value, nil, nil)
 		}
 		if m.fresh = m.fresh[1:]; err != nil {

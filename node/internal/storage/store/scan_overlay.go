@@ -27,7 +27,7 @@ func (s *Store) viewOverlay(p ring.Partition, after []byte, check *check) (rows 
 	s.liveMu.Unlock()
 	take := func(e entry, r ref) {
 		if r < end && e.kind.ofRecord() && e.p == p && bytes.Compare(e.key, after) > 0 {
-			rows = append(rows, Row{Key: e.key, Value: e.value, Delete: e.kind == kindPurge})
+			rows = append(rows, Row{Key: e.key, Value: e.rowValue(), Delete: e.kind == kindPurge})
 		}
 	}
 	for i, c := range chunks {
@@ -49,7 +49,8 @@ func (s *Store) viewOverlay(p ring.Partition, after []byte, check *check) (rows 
 	}
 }
 
-// inOrder returns the newest of each key's rows, in the order of keys; rows come in the order of the log.
+// inOrder returns the newest of each key's rows, in the order of keys; rows come in the order of the log. A touch
+// takes the value of an earlier row, if there is one.
 func inOrder(rows []Row) []Row {
 	// Sorting moves these, which are smaller than rows.
 	type place struct {
@@ -70,6 +71,8 @@ func inOrder(rows []Row) []Row {
 	for i, p := range places {
 		if i == 0 || !bytes.Equal(p.key, places[i-1].key) {
 			sorted = append(sorted, rows[p.at])
+		} else if newest := &sorted[len(sorted)-1]; isTouch(newest.Value) && !isTouch(rows[p.at].Value) {
+			newest.Value = withValueOf(newest.Value, rows[p.at].Value)
 		}
 	}
 	return sorted

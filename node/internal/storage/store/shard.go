@@ -3,9 +3,6 @@ package store
 import (
 	"bytes"
 	"sync"
-
-	"kai/node/internal/base/ring"
-	"kai/node/record"
 )
 
 // shards of the overlay's index and of the cache. A power of two; enough that the goroutines of a
@@ -26,6 +23,10 @@ type shard struct {
 	// for someone who wants collisions, so they must cost speed at most.
 	twins map[string]ref
 	cache cache
+	// holders leads from a touch to the entry with its value, if that was in the overlay when the touch came, and from
+	// that entry to itself. Entries up to settled have left the overlay.
+	holders map[ref]ref
+	settled ref
 
 	hits, misses int64
 }
@@ -39,7 +40,7 @@ func newShards(cacheBytes int64, memory *arena) []shard {
 	shards := make([]shard, numShards)
 	for i := range shards {
 		sh := &shards[i]
-		sh.twins = map[string]ref{}
+		sh.twins, sh.holders = map[string]ref{}, map[ref]ref{}
 		sh.cache.init(&sh.index, memory, cacheBytes/numShards)
 	}
 	layOutCache(shards, memory)
@@ -103,7 +104,9 @@ func (sh *shard) newestRef(w window, e *entry) ref {
 // setDirty makes r, which is e's, the newest of its key, in the place of what is cached. The caller
 // holds mu.
 func (sh *shard) setDirty(w window, e *entry, r ref) {
-	sh.seq++
+	if sh.seq++; e.omitted > 0 {
+		sh.linkTouch(w, e, r)
+	}
 	if len(sh.twins) > 0 {
 		if _, ok := sh.twins[string(e.tableKey(nil))]; ok {
 			sh.twins[string(e.tableKey(nil))] = r
@@ -119,12 +122,15 @@ func (sh *shard) setDirty(w window, e *entry, r ref) {
 	sh.index.put(e.hash, where(r)|inOverlay)
 }
 
-// settle takes e, whose ref is r and which is in the table by now, out of the overlay and, if it is a
+// settle takes e, whose ref is r and which is in the table by now, out of the overlay and, if it is a whole
 // record and the newest of its key, into the cache. Of a purged key nothing stays: who asks for one
 // has the table tell. The caller holds mu.
 func (sh *shard) settle(e *entry, r ref, version uint32) {
+	if sh.settled = r; len(sh.holders) > 0 {
+		delete(sh.holders, r)
+	}
 	if at, ok := sh.index.get(e.hash); ok && at == where(r)|inOverlay {
-		if e.kind != kindRecord || !sh.cache.put(e, true, version) {
+		if e.kind != kindRecord || e.omitted > 0 || !sh.cache.put(e, true, version) {
 			sh.index.drop(e.hash)
 		}
 	} else if len(sh.twins) > 0 {
@@ -144,99 +150,4 @@ func (sh *shard) keep(e *entry, present bool, version uint32) {
 	if !sh.cache.put(e, present, version) && ok {
 		sh.index.drop(e.hash)
 	}
-}
-
-// lookup is what memory knows of a key.
-type lookup struct {
-	found, known bool
-	version      uint32
-	seq          uint64
-}
-
-// copyLocked is the longest value of the overlay that is copied under the shard's lock; a longer one
-// is worth a reference to its chunk.
-const copyLocked = 4 << 10
-
-// peek appends what memory has of want's key to dst.
-func (s *Store) peek(dst []byte, want *entry) ([]byte, lookup) {
-	sh, version := s.shard(want.hash), s.cacheVersions.of(want.p).Load()
-	sh.mu.Lock()
-	at, ok := sh.index.get(want.hash)
-	if ok && at&inOverlay == 0 {
-		if value, present, known := sh.cache.at(at, want, version); known {
-			dst = append(dst, value...)
-			l := lookup{present, true, version, sh.seq}
-			sh.hits++
-			sh.mu.Unlock()
-			return dst, l
-		}
-	}
-	var e entry
-	if r := sh.newestAt(&e, s.window, want, at, ok); r != noRef {
-		l := lookup{e.kind != kindPurge, true, version, sh.seq}
-		sh.hits++
-		if !l.found {
-			e.value = nil // a marker
-		}
-		if len(e.value) <= copyLocked {
-			dst = append(dst, e.value...)
-			sh.mu.Unlock()
-			return dst, l
-		}
-		c := s.window.slot(r.chunk()).Load().hold()
-		sh.mu.Unlock()
-		dst = append(dst, e.value...)
-		c.release()
-		return dst, l
-	}
-	l := lookup{version: version, seq: sh.seq}
-	sh.misses++
-	sh.mu.Unlock()
-	return dst, l
-}
-
-// Peek is Get from memory only: known=false means that only Get can tell. It neither blocks on the
-// disk nor allocates, if dst has room.
-func (s *Store) Peek(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found, known bool, err error) {
-	want := entry{kind: kindRecord, p: p, hash: hash, key: key}
-	enc, l := s.peek(dst, &want)
-	return enc, l.found, l.known, nil
-}
-
-// PeekBallot is Peek of the record's ballot, zero if there is none, and of how much it holds: see record.Holds.
-func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
-	return s.peekBallot(p, hash, key, false)
-}
-
-// PeekHead is PeekBallot that may also know a record whose value is not in memory.
-func (s *Store) PeekHead(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
-	return s.peekBallot(p, hash, key, true)
-}
-
-func (s *Store) peekBallot(
-	p ring.Partition, hash uint64, key []byte, withHeads bool,
-) (b record.Ballot, holds uint32, known bool) {
-	want := entry{kind: kindRecord, p: p, hash: hash, key: key}
-	sh := s.shard(hash)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	at, ok := sh.index.get(hash)
-	if ok && at&inOverlay == 0 {
-		if value, found, known := sh.cache.at(at, &want, s.cacheVersions.of(p).Load()); found {
-			return record.PeekBallot(value), record.Holds(key, value), true
-		} else if known {
-			return record.Ballot{}, 0, true
-		}
-	}
-	var e entry
-	if sh.newestAt(&e, s.window, &want, at, ok) != noRef {
-		if e.kind == kindPurge {
-			return record.Ballot{}, 0, true
-		}
-		return record.PeekBallot(e.value), record.Holds(key, e.value), true
-	}
-	if withHeads {
-		return s.blobs.heads.ballot(&want)
-	}
-	return record.Ballot{}, 0, false
 }

@@ -14,4 +14,6 @@ func willNeed(*os.File, int64, int64) {}
 
 func unit(st *unix.Statfs_t) uint64 { return uint64(st.Bsize) }
 
-func noReadAhead(*os.File) {}
+func readCached(*os.File, []byte, int64) bool { return false }
+
+func forRandomReads(*os.File) {}

@@ -59,5 +59,5 @@ func (e *entry) row() Row {
 	if e.kind == kindPurge && len(e.value) == 0 {
 		return Row{Key: e.tableKey(nil), Delete: true}
 	}
-	return Row{Key: e.tableKey(nil), Value: e.value}
+	return Row{Key: e.tableKey(nil), Value: e.rowValue()}
 }

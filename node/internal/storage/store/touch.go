@@ -6,97 +6,182 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"kai/node/internal/base/ring"
 	"kai/node/record"
 )
 
-// Touch is Put of a record that has the same value as the last one that was put for key. A large value is not written
-// again: see "Touches" in DESIGN.md.
-func (s *Store) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
-	omitted := len(enc) - record.HeadLen(enc)
+// A touch is a record that keeps the value of its key's previous one. The log and the overlay hold only its head. This
+// file brings touches to the log and to the table, and touch_read.go finds their values. See "Touches" in DESIGN.md.
+
+// TakesTouch reports whether Touch may be called for a value of that length in p.
+func (s *Store) TakesTouch(p ring.Partition, omitted int) bool {
 	mayBeInBase := omitted < s.opts.baseRecordBytes() && !s.bases.IsCurrent(p, nil) // replay does not read base files
-	if omitted < s.opts.BlobBytes || mayBeInBase || len(key) > record.MaxInternalKey ||
-		len(enc) > s.opts.MaxRecordBytes {
-		s.Put(p, hash, key, enc, done)
+	return omitted >= s.opts.BlobBytes && !mayBeInBase
+}
+
+// Touch is Put of a record that consists of head and the value of the last record that was put for key. That value has
+// omitted bytes, and is neither read nor written.
+func (s *Store) Touch(
+	p ring.Partition, hash uint64, key, head []byte, omitted int, done interface{ Committed(error) },
+) {
+	if len(key) > record.MaxInternalKey || len(head) > record.Overhead {
+		done.Committed(ErrTooLarge)
 		return
 	}
-	s.stage(entry{kind: kindRecord, omitted: uint32(omitted), p: p, hash: hash, key: key, value: enc}, done)
+	e := entry{kind: kindRecord, omitted: uint32(omitted), p: p, hash: hash, key: key, value: head}
+	e.reserved = uint32(s.reserveFor(&e))
+	s.stage(e, done)
 }
 
-// The value of a kindTouch entry is a record's head, and this trailer. The second field means nothing on the disk.
+// reserveFor returns how much of its value a touch may bring to the table. The overlay counts that, so that it bounds
+// the applier's batches. Only an earlier release has left values in the table that are too large for it.
+func (s *Store) reserveFor(e *entry) int {
+	most := s.opts.baseRecordBytes()
+	if int(e.omitted) <= most {
+		return int(e.omitted)
+	}
+	var room [maxHeadEntry]byte
+	cached := s.blobs.heads.peek(room[:0], e)
+	if len(cached) == 0 {
+		return int(e.omitted)
+	}
+	if cached[0] == inTableTag {
+		_, inTable := splitHeadEntry(cached)
+		return max(most, inTable)
+	}
+	return most
+}
+
+// The value of a kindTouch entry is a record's head, and this trailer:
 //
-//	0 length of the record's value (4)   4 distance from the whole record to the end of its chunk (4)
+//	0 length of the record's value (4)   4 unused (4)
 const touchTrailerLen = 8
 
-func splitTouch(logged []byte) (head []byte, omitted, distance int) {
-	head, trailer := logged[:len(logged)-touchTrailerLen], logged[len(logged)-touchTrailerLen:]
-	return head, int(binary.LittleEndian.Uint32(trailer)), int(binary.LittleEndian.Uint32(trailer[4:]))
+func splitTouch(logged []byte) (head []byte, omitted int) {
+	at := len(logged) - touchTrailerLen
+	return logged[:at:at], int(binary.LittleEndian.Uint32(logged[at:]))
 }
 
-// keepWhole copies the record of a touch to the end of c, which is never logged, and returns the entry for the log.
-func (c *chunk) keepWhole(e *entry, room []byte) entry {
-	c.kept += len(e.value)
-	copy(c.buf[len(c.buf)-c.kept:], e.value)
-	logged := append(room, e.value[:len(e.value)-int(e.omitted)]...)
-	logged = binary.LittleEndian.AppendUint32(logged, e.omitted)
-	logged = binary.LittleEndian.AppendUint32(logged, uint32(c.kept))
-	return entry{kind: kindTouch, flags: e.flags, p: e.p, sum: e.sum, hash: e.hash, key: e.key, value: logged}
+// logged returns the kindTouch entry for a touch. Its value is appended to room.
+func (e *entry) logged(room []byte) entry {
+	logged := *e
+	logged.kind, logged.value = kindTouch, binary.LittleEndian.AppendUint64(append(room, e.value...), uint64(e.omitted))
+	return logged
 }
 
-// findWhole is the inverse of keepWhole. buf ends where the entry's chunk does.
-func (e *entry) findWhole(buf []byte) {
-	head, omitted, distance := splitTouch(e.value)
-	e.kind, e.omitted = kindRecord, uint32(omitted)
-	e.value = slices.Clip(buf[len(buf)-distance:][:len(head)+omitted])
+// fromLog is the inverse of logged, and leaves other entries as they are.
+func (e *entry) fromLog() {
+	if e.kind == kindTouch {
+		head, omitted := splitTouch(e.value)
+		e.kind, e.value, e.omitted = kindRecord, head, uint32(omitted)
+	}
 }
 
-// addTouch joins a logged head to the value of the key's previous record.
+// touchTag takes the place of a record's format byte in the Row of a touch, and is followed by what the log has. Such a
+// row never reaches the table.
+const touchTag = 0xb4
+
+// rowValue returns the value of the entry's Row.
+func (e *entry) rowValue() []byte {
+	if e.omitted == 0 {
+		return e.value
+	}
+	return e.logged(append(make([]byte, 0, 1+len(e.value)+touchTrailerLen), touchTag)).value
+}
+
+func isTouch(row []byte) bool { return len(row) > touchTrailerLen && row[0] == touchTag }
+
+// withValueOf returns the record of a touch's row, given the previous record of its key.
 //
-// That value is another one, or is missing, if the log has a later record of the key, which then replaces the result.
-// Otherwise only damage can cause that, and the head's checksum reports it to whoever reads the record.
-func (r *replay) addTouch(e *entry) error {
-	key := e.tableKey(nil)
-	previous, gathered := r.rows[string(key)]
-	if !gathered {
-		var err error
-		previous.Value, _, err = r.s.blobs.get(nil, key, anySize)
-		if err != nil && !errors.Is(err, record.ErrCorrupt) {
-			return fmt.Errorf("store: replay the log: %w", err)
-		}
+// A replay may find another value there, or none, if the log has a later record of the key, which then replaces the
+// result. Otherwise only damage can cause that, and the head's checksum reports it to whoever reads the record.
+func withValueOf(touch, previous []byte) []byte {
+	head, omitted := splitTouch(touch[1:])
+	if at := record.HeadLen(previous); len(previous)-at == omitted {
+		return slices.Concat(head, previous[at:])
 	}
-	head, omitted, _ := splitTouch(e.value)
-	e.kind, e.value = kindRecord, head
-	if at := len(previous.Value) - omitted; at >= 0 {
-		e.value = slices.Concat(head, previous.Value[at:])
-	}
-	return r.add(e)
+	return head
 }
 
-// share replaces r's record by a pointer to the value of old, and reports whether that is the same. It uses *buf.
-func (b *blobs) share(buf *[]byte, r *Row, old pointer) bool {
-	if !b.takes(*r) {
+// touched returns the pointer of a touch's row whose previous record is at old, and whether it fits that value.
+func touched(key, touch []byte, old pointer) (p pointer, fits bool) {
+	head, omitted := splitTouch(touch[1:])
+	fits = int(old.length)-len(old.head) == omitted && record.KeepsValue(key[recordPrefixLen:], head, old.head, omitted)
+	old.head, old.length, old.shared = head, uint32(len(head)+omitted), true
+	return old, fits
+}
+
+// share replaces a touch by a pointer to the value of old, and reports whether it fits that value.
+func (b *blobs) share(r *Row, old pointer) bool {
+	p, fits := touched(r.Key, r.Value, old)
+	if !fits {
+		r.Value = withValueOf(r.Value, nil)
 		return false
 	}
-	var before, after record.Record
-	record.View(old.head, &before)
-	record.View(r.Value, &after)
-	// A touch keeps the token, so other writes are spared the read.
-	if before.CAS != after.CAS || int(old.length)-len(old.head) != len(after.Value) {
-		return false
-	}
-	// Comparing the bytes also replaces a value that has been damaged.
-	var err error
-	*buf, err = b.read((*buf)[:0], r.Key, old)
-	if err != nil || !bytes.HasSuffix(*buf, after.Value) {
-		return false
-	}
-	old.head, old.length, old.shared = r.Value[:len(r.Value)-len(after.Value)], uint32(len(r.Value)), true
-	r.Value = old.encode(r.Key)
+	r.Value = p.encode(r.Key)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if f := b.files[old.file]; f != nil {
-		f.expiries.note(old.head, old.length)
+	if f := b.files[p.file]; f != nil {
+		f.expiries.note(p.head, p.length)
 	}
 	return true
+}
+
+// complete replaces a touch by its whole record, unless the table has a pointer to the value. It uses *buf.
+func (b *blobs) complete(buf *[]byte, r *Row) error {
+	for {
+		previous, _, err := b.heads.read(b.table, (*buf)[:0], r.Key, false)
+		if *buf = previous; b.fds.patient(err) {
+			continue
+		}
+		if err == nil && !isPointer(previous) {
+			r.Value = withValueOf(r.Value, previous)
+		} else if err == nil {
+			_, err = parsePointer(r.Key, previous)
+		}
+		return err
+	}
+}
+
+// completeTouches calls complete for the touches among rows, and gives up those whose previous rows are damaged.
+//
+// A new row would hide an old one that is only unreadable for a moment, so it waits that long for them, once in a run.
+// It does not hold applyMu, which the check of the damage needs.
+func (s *Store) completeTouches(rows []Row) error {
+	var buf []byte
+	for i := range rows {
+		r := &rows[i]
+		if r.Key[0] != spaceRecord || !isTouch(r.Value) {
+			continue
+		}
+		err, waited := s.blobs.complete(&buf, r), time.Duration(0)
+		for ; errors.Is(err, record.ErrCorrupt) && waited < s.touchPatience; waited += touchRetry {
+			s.noteDamage(partitionOfRow(r.Key), err, false)
+			if !s.sleep(nil, touchRetry) {
+				return ErrClosed
+			}
+			err = s.blobs.complete(&buf, r)
+		}
+		if errors.Is(err, record.ErrCorrupt) {
+			r.Value, s.touchPatience = withValueOf(r.Value, nil), 0
+		} else if err != nil {
+			return fmt.Errorf("store: read a touched record: %w", err)
+		}
+	}
+	return nil
+}
+
+const touchRetry = 250 * time.Millisecond
+
+// rowOf returns the row of a replayed entry. A touch takes the value of a record that is not yet in the table.
+func (r *replay) rowOf(e *entry) Row {
+	row := e.row()
+	if previous, gathered := r.rows[string(row.Key)]; gathered && isTouch(row.Value) && !isTouch(previous.Value) {
+		row.Value = withValueOf(row.Value, previous.Value)
+	} else {
+		row.Value = bytes.Clone(row.Value)
+	}
+	return row
 }

@@ -2,8 +2,12 @@ package store
 
 import (
 	"bytes"
+	"crypto/subtle"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -32,7 +36,11 @@ func touch(t *testing.T, s *Store, key string, n uint64) []byte {
 	enc = record.Append(nil, []byte(key), &r)
 	insist(t, "touch "+key, func() error {
 		w := make(waiter, 1)
-		s.Touch(p, hash, []byte(key), enc, w)
+		if s.TakesTouch(p, len(r.Value)) {
+			s.Touch(p, hash, []byte(key), enc[:record.HeadLen(enc)], len(r.Value), w)
+		} else {
+			s.Put(p, hash, []byte(key), enc, w)
+		}
 		return <-w
 	})
 	return enc
@@ -103,41 +111,103 @@ func TestTouchWritesNoValue(t *testing.T) {
 	}
 }
 
-// A write of the same value must not adopt a damaged copy, and a replayed touch must not pass one off as whole.
+// A touch does not read its value, so it must leave damage to be found: before it is applied, after a replay, and later.
 func TestTouchOfADamagedValue(t *testing.T) {
 	dir := t.TempDir()
 	s, _ := running(t, blobOptions(dir))
 	put(t, s, "key", 1, large)
 	flushed(t, s)
-	damage := func() {
-		name := slices.Max(blobNames(t, dir))
-		data, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		data[len(data)-1]++
-		if err := os.WriteFile(name, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	enc := touch(t, s, "key", 2)
-	damage()
-	flushed(t, s)
-	if err := hasRecord(s, "key", enc); err != nil {
+	touch(t, s, "key", 2)
+	name := slices.Max(blobNames(t, dir))
+	data, err := os.ReadFile(name)
+	if err != nil {
 		t.Fatal(err)
 	}
-
-	touch(t, s, "key", 3)
-	damage()
+	data[len(data)-1]++
 	crashed := t.TempDir()
-	if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
+	if err := errors.Join(os.WriteFile(name, data, 0o600), os.CopyFS(crashed, os.DirFS(dir))); err != nil {
 		t.Fatal(err)
 	}
-	s, _ = running(t, blobOptions(crashed))
-	p, hash := place([]byte("key"))
-	if _, _, err := s.Get(nil, p, hash, []byte("key")); !errors.Is(err, record.ErrCorrupt) {
-		t.Errorf("the get returns %v", err)
+	isCorrupt := func(when string, s *Store) {
+		p, hash := place([]byte("key"))
+		if _, _, err := s.Get(nil, p, hash, []byte("key")); !errors.Is(err, record.ErrCorrupt) {
+			t.Errorf("%s, the get returns %v", when, err)
+		}
+		if err := s.Scan(p, nil, record.Check); !errors.Is(err, record.ErrCorrupt) {
+			t.Errorf("%s, the scan returns %v", when, err)
+		}
 	}
+	isCorrupt("in the overlay", s)
+	flushed(t, s)
+	isCorrupt("in the table", s)
+	s, _ = running(t, blobOptions(crashed))
+	isCorrupt("after a replay", s)
+}
+
+// touchHead is touch that reads only the head of the record.
+func touchHead(t *testing.T, s *Store, key string, n uint64) {
+	t.Helper()
+	p, hash := place([]byte(key))
+	old, omitted, found, known := s.CopyHead(nil, p, hash, []byte(key))
+	if !found || !known || !s.TakesTouch(p, omitted) {
+		t.Fatalf("%s cannot be touched: found %t, known %t, %d bytes omitted", key, found, known, omitted)
+	}
+	var r record.Record
+	record.View(old, &r)
+	r.Ballot.Stamp = record.Stamp(n)
+	r.Succeed(record.Version(n), 0, nil)
+	insist(t, "touch "+key, func() error {
+		w := make(waiter, 1)
+		s.Touch(p, hash, []byte(key), record.AppendHead(nil, []byte(key), &r, old, omitted), omitted, w)
+		return <-w
+	})
+}
+
+func TestTouchReadsNoValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table, disk := &lookupCounter{Table: memstore.NewTable()}, emptyDisk()
+		opts := headOptions(table)
+		opts.Disk = disk
+		s, stop := running(t, opts)
+		defer stop()
+		put(t, s, "key", 1, 2*large)
+		cooled(t, s, "key")
+		disk.SetFaults(memstore.DiskFaults{Read: errors.New("a value is read")})
+		for n := range uint64(6) {
+			if touchHead(t, s, "key", n+2); n%2 == 1 {
+				cooled(t, s, "key")
+			}
+		}
+		disk.SetFaults(memstore.DiskFaults{})
+		if n, lookups := got(t, s, "key"), table.lookups.Load(); n != 7 || lookups != 0 {
+			t.Errorf("the key holds %d after %d lookups", n, lookups)
+		}
+	})
+}
+
+// A key that is read and touched in turn stays in memory.
+func TestTouchKeepsAValueCached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opts, disk := headOptions(memstore.NewTable()), emptyDisk()
+		opts.Disk = disk
+		s, stop := running(t, opts)
+		defer stop()
+		put(t, s, "cold", 1, large)
+		cooled(t, s, "cold")
+		put(t, s, "warm", 1, large)
+		flushed(t, s)
+		touchHead(t, s, "cold", 3)
+		got(t, s, "cold")
+		disk.SetFaults(memstore.DiskFaults{Read: errors.New("a value is read")})
+		for n := uint64(4); n < 7; n++ {
+			for _, key := range []string{"warm", "cold"} {
+				if touchHead(t, s, key, n); got(t, s, key) != n {
+					t.Errorf("%s does not hold %d", key, n)
+				}
+			}
+		}
+		disk.SetFaults(memstore.DiskFaults{})
+	})
 }
 
 // touchWithPowerLosses sets and touches large records. It recovers a copy of the store after each write, and after
@@ -251,6 +321,136 @@ func putWithTheSameToken(t *testing.T) error {
 	return hasRecord(s, "key", enc)
 }
 
+// touchOfASecondValue touches a cached value, and later another one of the same length that is not cached.
+func touchOfASecondValue(t *testing.T) error {
+	s, stop := running(t, headOptions(memstore.NewTable()))
+	defer stop()
+	put(t, s, "key", 1, large)
+	flushed(t, s)
+	var r record.Record
+	record.View(touch(t, s, "key", 2), &r)
+	r.Ballot.Stamp++
+	r.Value[0]++
+	key, w := []byte("key"), make(waiter, 1)
+	p, hash := place(key)
+	s.Put(p, hash, key, record.Append(nil, key, &r), w)
+	if err := <-w; err != nil {
+		return err
+	}
+	touchHead(t, s, "key", 4)
+	flushed(t, s)
+	touchHead(t, s, "key", 5)
+	enc, _, err := s.Get(nil, p, hash, key)
+	return errors.Join(err, record.Check(key, enc))
+}
+
+// setDuringTheReadOfATouch has another value with the same checksum reach the table while a get looks for the first.
+func setDuringTheReadOfATouch(t *testing.T) error {
+	table, key := &steppingTable{Table: memstore.NewTable()}, []byte("key")
+	var overtake atomic.Pointer[func()]
+	table.beforeGet = func([]byte) {
+		if f := overtake.Swap(nil); f != nil {
+			(*f)()
+		}
+	}
+	s, stop := running(t, touchOptions(table))
+	defer stop()
+	put(t, s, "key", 1, large)
+	flushed(t, s)
+	touched := touch(t, s, "key", 2)
+	var r record.Record
+	record.View(slices.Clone(touched), &r)
+	r.Ballot.Stamp++
+	collision := ^crc32.Update(math.MaxUint32, castagnoli, []byte{1})
+	subtle.XORBytes(r.Value, r.Value, binary.LittleEndian.AppendUint32([]byte{1}, collision))
+	later := record.Append(nil, key, &r)
+	p, hash := place(key)
+	overtake.Store(new(func() {
+		w := make(waiter, 1)
+		s.Put(p, hash, key, later, w)
+		<-w
+		flushed(t, s)
+	}))
+	if enc, _, err := s.Get(nil, p, hash, key); err != nil || !bytes.Equal(enc, touched) && !bytes.Equal(enc, later) {
+		return errors.Join(errors.New("the get returns a record that was never written"), err)
+	}
+	return nil
+}
+
+func damageBelowATouch(t *testing.T) error {
+	opts, disk := headOptions(memstore.NewTable()), emptyDisk()
+	opts.Disk = disk
+	s, stop := running(t, opts)
+	defer stop()
+	put(t, s, "key", 1, large)
+	cooled(t, s, "key")
+	touchHead(t, s, "key", 2)
+	disk.SetFaults(memstore.DiskFaults{Read: errors.New("unreadable")})
+	p, hash := place([]byte("key"))
+	if _, _, err := s.Get(nil, p, hash, []byte("key")); !errors.Is(err, record.ErrCorrupt) {
+		return fmt.Errorf("the get has not found the damage: %v", err)
+	}
+	return checkForgotten(s, p, []byte("key"))
+}
+
+// flickeringTable fails the lookups of records until a time.
+type flickeringTable struct {
+	Table
+	until atomic.Int64
+}
+
+func (f *flickeringTable) Get(dst, key []byte) ([]byte, bool, error) {
+	if key[0] == spaceRecord && time.Now().UnixNano() < f.until.Load() {
+		return dst, false, record.ErrCorrupt
+	}
+	return f.Table.Get(dst, key)
+}
+
+func unreadableRowBelowATouch(t *testing.T) error {
+	table := &flickeringTable{Table: memstore.NewTable()}
+	s, stop := running(t, touchOptions(table))
+	defer stop()
+	put(t, s, "key", 1, large)
+	flushed(t, s)
+	enc := touch(t, s, "key", 2)
+	table.until.Store(time.Now().Add(5 * time.Second).UnixNano())
+	s.flush()
+	time.Sleep(6 * time.Second)
+	return hasRecord(s, "key", enc)
+}
+
+// Values that stay in the table are touched there, and the overlay bounds how many a batch brings.
+func TestTouchOfAValueInTheTable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := memstore.NewTable()
+		opts := small(Options{Disk: emptyDisk(), Table: table})
+		s, stop := running(t, opts)
+		defer stop()
+		put(t, s, "key", 1, large)
+		flushed(t, s)
+		applied := s.appliedID.Load()
+		var enc []byte
+		for n := range uint64(50) {
+			enc = touch(t, s, "key", n+2)
+			if err := hasRecord(s, "key", enc); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if synctest.Wait(); s.appliedID.Load() == applied || s.blobs.stored.Load() != 0 {
+			t.Error("the touches have not filled the overlay, or the value has left the table")
+		}
+		if err := recovers(afterPowerLoss(opts, table), map[string]uint64{"key": 51}); err != nil {
+			t.Error(err)
+		}
+		flushed(t, s)
+		if err := hasRecord(s, "key", enc); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestPutWithTheSameToken(t *testing.T) { mustPass(t, putWithTheSameToken) }
+
 var touchStories = []struct {
 	mutant, symptom string
 	story           func(*testing.T) error
@@ -259,7 +459,10 @@ var touchStories = []struct {
 	{"store.TouchMoved", "is not the touched record", touchDuringCollection},
 	{"store.TouchDropped", "record: corrupt", dropBelowATouch},
 	{"store.TouchBase", "record: corrupt", touchAboveABaseFile},
-	{"store.TouchCompares", "checksum mismatch", putWithTheSameToken},
+	{"store.TouchBeside", "checksum mismatch", touchOfASecondValue},
+	{"store.TouchOvertaken", "never written", setDuringTheReadOfATouch},
+	{"store.TouchAfterDamage", "vouches", damageBelowATouch},
+	{"store.TouchPatient", "is not the touched record", unreadableRowBelowATouch},
 }
 
 func TestTouchStories(t *testing.T) {

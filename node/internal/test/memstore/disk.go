@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -21,6 +22,7 @@ type Disk struct {
 	removed map[string]*memFile // may be back after a crash
 	dead    bool
 	used    int64
+	longest int // see LongestRead
 	opts    DiskOptions
 	faults  DiskFaults
 }
@@ -42,6 +44,7 @@ type file = interface {
 	io.WriterAt
 	WriteSync(p []byte, off int64) error
 	Sync() error
+	ReadCached(p []byte, off int64) bool
 	WillRead(off, length int64)
 	Size() (int64, error)
 	Close() error
@@ -284,6 +287,7 @@ func (f *memFile) ReadAt(b []byte, off int64) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(b, f.data[off:])
+	f.disk.longest = max(f.disk.longest, n)
 	if n < len(b) {
 		return n, io.EOF
 	}
@@ -323,6 +327,23 @@ func (f *memFile) Size() (int64, error) { return int64(len(f.data)), nil }
 
 // Close implements store.File.
 func (f *memFile) Close() error { return nil }
+
+// ReadCached implements store.File. The page cache has about every second range.
+func (f *memFile) ReadCached(b []byte, off int64) bool {
+	if bits.OnesCount64(uint64(off))%2 == 1 {
+		return false
+	}
+	n, _ := f.ReadAt(b, off)
+	return n == len(b)
+}
+
+// LongestRead returns the length of the longest read since the last call.
+func (d *Disk) LongestRead() (n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n, d.longest = d.longest, 0
+	return n
+}
 
 // WillRead does nothing.
 func (*memFile) WillRead(_, _ int64) {}

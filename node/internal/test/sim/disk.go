@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/base/invariant"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/store"
 	"kai/node/record"
@@ -89,6 +90,16 @@ func (v *volume) PeekBallot(p ring.Partition, hash uint64, key []byte) (record.B
 
 func (v *volume) PeekHead(p ring.Partition, hash uint64, key []byte) (record.Ballot, uint32, bool) {
 	return v.PeekBallot(p, hash, key)
+}
+
+// CopyHead omits every value, so that short ones take the path of large ones.
+func (v *volume) CopyHead(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, int, bool, bool) {
+	enc, found, known, _ := v.Peek(dst, p, hash, key)
+	end := len(dst) + record.HeadLen(enc[len(dst):])
+	if record.Internal(key) {
+		end = len(enc)
+	}
+	return enc[:end], len(enc) - end, found, known
 }
 
 // record is what is there of key. v.d.mu is held.
@@ -222,8 +233,17 @@ func (v *volume) Put(p ring.Partition, hash uint64, key, enc []byte, done interf
 	v.stage(staged{name: string(key), p: p, data: append([]byte(nil), enc...), done: done})
 }
 
-func (v *volume) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
-	v.Put(p, hash, key, enc, done)
+func (*volume) TakesTouch(_ ring.Partition, omitted int) bool { return omitted > 0 }
+
+// Touch joins the head to whatever value the key has when the write becomes durable, as the real store does.
+func (v *volume) Touch(p ring.Partition, _ uint64, key, head []byte, _ int, done interface{ Committed(error) }) {
+	name, head := string(key), slices.Clone(head)
+	v.stage(staged{name: name, done: done, apply: func() {
+		previous := v.d.records[name]
+		enc := slices.Concat(head, previous[record.HeadLen(previous):])
+		invariant.Check(record.Check([]byte(name), enc) == nil, "store: a touch does not fit the stored value")
+		v.d.records[name], v.d.of[name] = enc, p
+	}})
 }
 
 func (v *volume) Purge(p ring.Partition, hash uint64, key []byte, done interface{ Committed(error) }) {

@@ -164,13 +164,15 @@ func (v *realVolume) Put(p ring.Partition, hash uint64, key, enc []byte, done in
 }
 
 // Touch is Put for the store's method of that name.
-func (v *realVolume) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
+func (v *realVolume) Touch(
+	p ring.Partition, hash uint64, key, head []byte, omitted int, done interface{ Committed(error) },
+) {
 	if err := v.mood.refusal(key, false); err != nil {
 		done.Committed(err)
 		return
 	}
 	if h, ok := v.hear(done); ok {
-		v.Store.Touch(p, hash, key, enc, h)
+		v.Store.Touch(p, hash, key, head, omitted, h)
 		return
 	}
 	done.Committed(errClosed)

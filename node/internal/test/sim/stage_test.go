@@ -31,8 +31,9 @@ const forever = 1000 * time.Hour
 
 // stagedDisk has the faults of one of the first nodes.
 type stagedDisk struct {
-	busy atomic.Bool // it refuses records
-	late atomic.Bool // a record can be read for five seconds before its write is reported
+	busy  atomic.Bool // it refuses records
+	whole atomic.Bool // it takes no touch without its value
+	late  atomic.Bool // a record can be read for five seconds before its write is reported
 }
 
 // newStage returns a stage whose replicas know their sums. change may be nil.
@@ -79,8 +80,9 @@ type stagedVolume struct {
 	faults *stagedDisk
 }
 
-func (v stagedVolume) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
-	v.Put(p, hash, key, enc, done)
+// TakesTouch also leaves the touches to Put while that has a fault.
+func (v stagedVolume) TakesTouch(p ring.Partition, omitted int) bool {
+	return !v.faults.whole.Load() && !v.faults.busy.Load() && !v.faults.late.Load() && v.volume.TakesTouch(p, omitted)
 }
 
 func (v stagedVolume) Put(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {

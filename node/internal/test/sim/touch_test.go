@@ -145,8 +145,15 @@ func (s *stage) touchAfterAMissedWrite() error {
 	return s.allHold(value, 1, 0, 2)
 }
 
+// wholeTouchAfterAMissedWrite has node 2 add the value to the touch itself.
+func (s *stage) wholeTouchAfterAMissedWrite() error {
+	s.disks[2].whole.Store(true)
+	return s.touchAfterAMissedWrite()
+}
+
 func TestTouchAfterAMissedWrite(t *testing.T) {
 	checkScript(t, onStage(nil, (*stage).touchAfterAMissedWrite))
+	checkScript(t, onStage(nil, (*stage).wholeTouchAfterAMissedWrite))
 }
 
 // ownTouchAfterAMissedWrite gives node 0 a touch with its value, as its own coordinator would, although its store holds
@@ -180,7 +187,7 @@ func ownTouchAfterAMissedWrite(t *testing.T) error {
 func TestOwnTouchAfterAMissedWrite(t *testing.T) { checkScript(t, ownTouchAfterAMissedWrite) }
 
 func TestTouchMutants(t *testing.T) {
-	missed := onStage(nil, (*stage).touchAfterAMissedWrite)
+	missed := onStage(nil, (*stage).wholeTouchAfterAMissedWrite)
 	catchScript(t, "node 2 holds another record", missed, "replica.TouchSameState")
 	catchScript(t, "the accepted record is lost", ownTouchAfterAMissedWrite, "replica.TouchReplaces")
 }

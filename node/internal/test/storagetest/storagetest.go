@@ -49,8 +49,15 @@ func (Storage) Preload(ring.Partition, uint64, []byte, int) int { return 0 }
 func (Storage) WarmIndex(uint64)                                {}
 func (Storage) WarmEntry(uint64)                                {}
 
-func (s Storage) Touch(p ring.Partition, hash uint64, key, enc []byte, done completion) {
-	s.Put(p, hash, key, enc, done)
+func (Storage) TakesTouch(ring.Partition, int) bool { return false }
+
+func (Storage) Touch(_ ring.Partition, _ uint64, _, _ []byte, _ int, done completion) {
+	done.Committed(errors.ErrUnsupported)
+}
+
+func (s Storage) CopyHead(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, int, bool, bool) {
+	enc, found, known, err := s.Peek(dst, p, hash, key)
+	return enc, 0, found, known && err == nil
 }
 
 func (s Storage) ScanHeads(p ring.Partition, after []byte, fn func(key, head []byte, omitted int) error) error {

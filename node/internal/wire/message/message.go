@@ -127,6 +127,8 @@ type Request struct {
 	// Unborn asks the local replica to answer a Read of an absent key as it would a Prepare: with the floor of the
 	// key's lineage. It is not sent.
 	Unborn bool
+	// HeadOnly lets the local replica answer a Read without the value: see Reply.Omitted. It is not sent.
+	HeadOnly bool
 	// Copied marks an Accept of another replica's record, which is taken whatever its era. It is for the local
 	// replica, and not sent.
 	Copied bool
@@ -253,7 +255,9 @@ type Reply struct {
 	Recorded bool
 	// LaterEra is the replica's era if that is later than the request's, and otherwise 0.
 	LaterEra uint32
-	Ballot   record.Ballot
+	// Omitted, unless 0, is the length of the value that Record lacks. It is not sent.
+	Omitted uint32
+	Ballot  record.Ballot
 	// Record is the encoded, checked state; empty for a digest or a key never written.
 	Record        []byte
 	Configuration ring.Configuration
