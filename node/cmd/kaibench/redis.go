@@ -21,20 +21,29 @@ const waiting = "-wait"
 
 func isRedis(name string) bool { return strings.TrimSuffix(name, waiting) == redisName }
 
+// The rivals of "kaibench sessions" are a primary with two replicas too, and speak Redis's protocol.
+const valkeyName, kvrocksName = "valkey-3", "kvrocks-3"
+
+func isRival(name string) bool { return name == valkeyName || name == kvrocksName }
+
 // dialect is what a client speaks.
 type dialect uint8
 
 const (
 	speaksMemcache dialect = iota
 	speaksRedis
-	speaksRedisWaiting
+	speaksRedisWaiting    // WAIT follows writes
+	speaksRedisWaitingAOF // WAITAOF follows writes; only sessions use it
 )
 
 func dialectOf(system string) dialect {
-	return map[string]dialect{redisName: speaksRedis, redisName + waiting: speaksRedisWaiting}[system]
+	return map[string]dialect{
+		redisName: speaksRedis, redisName + waiting: speaksRedisWaiting,
+		valkeyName: speaksRedisWaitingAOF, kvrocksName: speaksRedisWaiting,
+	}[system]
 }
 
-// redis starts the servers, and waits until both replicas acknowledge a write.
+// redis starts the servers of Redis, Valkey or Kvrocks, and waits until both replicas acknowledge a write.
 func (s *system) redis(ctx context.Context, binary string) error {
 	addrs, err := s.reserve(3)
 	if err != nil {
@@ -43,25 +52,38 @@ func (s *system) redis(ctx context.Context, binary string) error {
 	for n := range max(1, len(s.zones)) { // the clients of all zones use the primary
 		s.targets = append(s.targets, s.from(n, addrs[0]))
 	}
-	primaryHost, primaryPort, _ := net.SplitHostPort(addrs[0])
 	for n, addr := range addrs {
-		name := fmt.Sprintf("redis-%c", 'a'+n)
+		name := fmt.Sprintf("%s-%c", s.name, 'a'+n)
 		dir := s.dataDir(n, name)
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			return err
 		}
-		host, port, _ := net.SplitHostPort(addr)
-		// Protected mode refuses clients from loopback addresses other than 127.0.0.1.
-		args := []string{"--bind", host, "--port", port, "--protected-mode", "no", "--dir", dir, "--save", "",
-			"--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"}
-		if n > 0 {
-			args = append(args, "--replicaof", primaryHost, primaryPort)
-		}
-		if err := s.run(name, exec.Command(binary, args...)); err != nil {
+		if err := s.run(name, exec.Command(binary, redisArgs(s.name, dir, addr, addrs[0])...)); err != nil {
 			return err
 		}
 	}
 	return s.await(ctx, time.Minute, s.targets, redisStores)
+}
+
+// redisArgs returns the arguments of the server at addr. It syncs every write, and replicates unless it is the primary.
+func redisArgs(system, dir, addr, primary string) []string {
+	host, port, _ := net.SplitHostPort(addr)
+	primaryHost, primaryPort, _ := net.SplitHostPort(primary)
+	args := []string{"--bind", host, "--port", port, "--dir", dir}
+	replicate := []string{"--replicaof", primaryHost, primaryPort}
+	if system == kvrocksName {
+		// With group sync, a replica syncs once before each acknowledgement instead of once for each write.
+		args = append(args, "--rocksdb.write_options.sync", "yes", "--replication-group-sync", "yes")
+		replicate = []string{"--slaveof", primaryHost + " " + primaryPort}
+	} else {
+		// Protected mode refuses clients from loopback addresses other than 127.0.0.1.
+		args = append(args, "--protected-mode", "no", "--save", "",
+			"--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")
+	}
+	if addr == primary {
+		return args
+	}
+	return append(args, replicate...)
 }
 
 // redisStores reports whether the primary at addr and two replicas accept a write.

@@ -19,7 +19,7 @@ import (
 // memcachedName is the system all ratios refer to.
 const memcachedName = "memcached"
 
-// system is one thing under test: memcached, etcd, Redis, or Kai with one or three nodes.
+// system is one thing under test: memcached, etcd, Redis, Valkey, Kvrocks, or Kai with one or three nodes.
 type system struct {
 	name    string
 	procs   []*process
@@ -156,7 +156,7 @@ func (s *system) launch(ctx context.Context, binary, dir string) (err error) {
 	if isEtcd(s.name) {
 		return s.etcd(ctx, binary)
 	}
-	if isRedis(s.name) {
+	if isRedis(s.name) || isRival(s.name) {
 		return s.redis(ctx, binary)
 	}
 	return s.kai(ctx, binary)
@@ -322,17 +322,22 @@ func baseEnv() []string {
 func isReady(ctx context.Context, admin string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addressOf(admin)+"/readyz", nil)
-	if err != nil {
-		return false
-	}
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return dialTarget(ctx, admin) }
-	res, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(req)
+	res, err := adminGet(ctx, admin, "/readyz")
 	if err != nil {
 		return false
 	}
 	res.Body.Close()
 	return res.StatusCode == http.StatusOK
+}
+
+// adminGet requests a path from an admin port, which may be in a zone.
+func adminGet(ctx context.Context, admin, path string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addressOf(admin)+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return dialTarget(ctx, admin) }
+	return (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(req)
 }
 
 // missing says why a system cannot be started on this machine; empty means that it can.
@@ -350,6 +355,8 @@ func missing(name, binary string) string {
 		return binary + " was not found; install it (apt-get install etcd-server) or set -etcd"
 	case isRedis(name):
 		return binary + " was not found; install it (apt-get install redis-server) or set -redis"
+	case isRival(name):
+		return binary + " was not found; run make bench PRESET=sessions, which installs it, or set -rivals"
 	case strings.Contains(name, earlier):
 		return binary + " was not found; run make bench PRESET=released or set -earlier"
 	}
