@@ -255,8 +255,8 @@ EARLIER = bin/kai-$(RELEASED)
 COMPARE    = bin/kaibench compare -stop=false -shares 0
 REGRESSION = $(COMPARE) -check -earlier $(EARLIER) -rounds 24 -anew 8 -duration 300ms -warmup 50ms
 
-about.sessions = "40 min" "Expiring sessions beside the released build and Redis (root)"
-needs.sessions = bin/kaibench $(EARLIER)
+about.sessions = "16 min" "Expiring sessions beside the released build, Valkey and Kvrocks (root, micromamba)"
+needs.sessions = bin/kaibench $(EARLIER) bin/rivals/bin/kvrocks
 run.sessions   = bin/kaibench sessions -earlier $(EARLIER) $(BENCH)
 
 about.peers = "3 min" "Throughput beside memcached, Redis and etcd, with 90% gets"
@@ -346,6 +346,9 @@ bin/kaibench: build
 
 $(EARLIER):
 	@.dev/build-commit $(RELEASED) >/dev/null
+
+bin/rivals/bin/kvrocks:
+	micromamba create -qy -p "$(CURDIR)/bin/rivals" -c conda-forge valkey-server kvrocks
 
 ##@ Package
 .PHONY: install dist release push image image-local up-docker down-docker

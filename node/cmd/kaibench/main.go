@@ -2,7 +2,7 @@
 //
 //	kaibench run       one load against one system
 //	kaibench compare   Kai, memcached, Redis and etcd, in one interleaved run
-//	kaibench sessions  expiring sessions beyond memory, in Kai and Redis
+//	kaibench sessions  expiring sessions in Kai, Valkey and Kvrocks
 //	kaibench scale     large values, many records, snapshots and rebalancing
 //	kaibench resume    hibernation and resume, with a distant S3 server
 //	kaibench life      what a wake, a restart, a move, a hibernation and a recovery cost for each gigabyte
@@ -44,9 +44,9 @@ Start several systems and compare them in interleaved rounds:
   kaibench compare -systems memcached,kai-3-always,etcd-3
   kaibench compare -systems kai-3-always,kai-3-always-earlier -earlier old/kai -check
 
-Measure a steady stream of expiring sessions on throttled volumes, beside Redis (Linux; needs root):
+Measure a steady stream of expiring sessions on throttled volumes, beside Valkey and Kvrocks (Linux; needs root):
   kaibench sessions -kai bin/kai -earlier old/kai
-  kaibench sessions -systems kai-3-always -ttl 60s -small=false
+  kaibench sessions -systems kai-3-always -memory 256 -tenfold
 
 Measure loads, lookups, joins, drains and snapshots on three nodes, beside Redis and a file copy:
   kaibench scale -kai bin/kai -earlier old/kai             500,000 and 5 million records in 512 MiB

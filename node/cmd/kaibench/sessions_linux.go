@@ -1,32 +1,60 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
-
-	"kai/node/internal/test/cgroup"
 )
 
-// sessionsPlan is what "kaibench sessions" was asked to do. Of plan it uses the systems, their binaries and dir.
+const (
+	// snapshotInterval and purgeAfter stand for the modules' hour and ten minutes. Kai allows no shorter interval.
+	snapshotInterval, purgeAfter = time.Minute, 10 * time.Second
+	// leastMemory is the smallest limit that a Kai node supports.
+	leastMemory = 256 << 20
+)
+
+// sessionsPlan is what "kaibench sessions" was asked to do. Of plan it uses the systems, Kai's binaries, dir, depths
+// and rates.
 type sessionsPlan struct {
 	plan
-	memory       uint64        // of each Kai node
-	ttl          time.Duration // of a session in Kai
-	lifetimes    int
-	conns, depth int
-	paced        time.Duration // for the latencies
-	// interval and purgeAfter stand for the modules' hour and ten minutes.
-	interval, purgeAfter time.Duration
-	small                bool // also run Kai with a tenth of the data
+	rivals   string   // the directory of their programs
+	memories []uint64 // of each Kai node
+	ttl      time.Duration
+	active   int // sessions in use
+	conns    int
+
+	paced, warmUp, duration  time.Duration
+	tenfold, loopback, space bool
+}
+
+// sessionsCase is a cluster to start, and what to measure on it. It is a column of the report.
+type sessionsCase struct {
+	system string
+	memory uint64 // of each Kai node; a rival has no limit
+	// ttl and active determine the number of live keys. With tenfold, both are ten times the plan's.
+	ttl     time.Duration
+	active  int
+	tenfold bool
+	depths  []int
+}
+
+func (c sessionsCase) String() string {
+	name := map[string]string{
+		zonesKai: "Kai", zonesKai + earlier: "Earlier Kai", valkeyName: "Valkey", kvrocksName: "Kvrocks",
+	}[c.system]
+	if c.memory > 0 {
+		name += fmt.Sprintf(", %d MiB", c.memory>>20)
+	}
+	if c.tenfold {
+		name += ", 10 × the keys"
+	}
+	return name
 }
 
 // sessionsCommand is "kaibench sessions".
@@ -39,277 +67,132 @@ func sessionsCommand(ctx context.Context, args []string, out, note io.Writer) er
 		return err
 	}
 	for _, name := range p.systems {
-		if why := missing(name, p.binary(name)); why != "" {
+		if why := missing(name, p.program(name)); why != "" {
 			return errors.New(why)
 		}
 	}
 	ctx, stop := outliveTerminal(ctx)
 	defer stop()
-	report := sessionsReport{
-		command: shellJoin(append([]string{"kaibench", "sessions"}, args...)), machine: machine(p.dir), plan: p,
+	commandLine := shellJoin(append([]string{"kaibench", "sessions"}, args...))
+	_, _ = fmt.Fprintf(out, "`%s`\n\n%s\n", commandLine, machine(p.dir))
+	if p.space {
+		return p.checkSpace(ctx, out, note)
 	}
-	for _, name := range p.systems {
-		r := &sessionsRun{sessionsPlan: p, note: note, result: sessionsResult{system: name}}
-		if err := r.inRegion(ctx, r.measureFull); err != nil {
-			return err
+	report, cases, began := sessionsReport{plan: p}, p.cases(), time.Now()
+	for i, c := range cases {
+		_, _ = fmt.Fprintf(note, "cluster %d of %d, after %v\n", i+1, len(cases), time.Since(began).Round(time.Second))
+		r := p.newRun(c, note)
+		if err = r.inRegion(ctx, r.measureRows); err != nil {
+			break // the clusters that were measured are still reported
 		}
-		report.results = append(report.results, r.result)
-		if name != zonesKai || !p.small {
-			continue
-		}
-		full, r := r.result, &sessionsRun{sessionsPlan: p, note: note, result: sessionsResult{system: name}}
-		if err := r.inRegion(ctx, func(ctx context.Context) error { return r.measureSmall(ctx, full) }); err != nil {
-			return err
-		}
-		report.small = &r.result
+		report.results = append(report.results, r.sessionsResult)
 	}
 	report.print(out)
-	return report.verdict()
+	return errors.Join(err, report.verdict())
 }
 
 func parseSessionsPlan(args []string, note io.Writer) (*sessionsPlan, error) {
 	p := &sessionsPlan{}
-	all := []string{zonesKai, redisName + waiting}
+	all := []string{zonesKai, zonesKai + earlier, valkeyName, kvrocksName}
 	fs := flag.NewFlagSet("kaibench sessions", flag.ContinueOnError)
 	fs.StringVar(&p.kai, "kai", "bin/kai", "path of the kai binary")
-	fs.StringVar(&p.earlier, "earlier", "", "path of another kai binary, which is measured too")
-	fs.StringVar(&p.redis, "redis", "redis-server", "path of the Redis server")
+	fs.StringVar(&p.earlier, "earlier", "", "path of another kai binary; without it, kai-3-always-earlier is left out")
+	fs.StringVar(&p.rivals, "rivals", "bin/rivals/bin", "directory with valkey-server and kvrocks")
 	fs.StringVar(&p.dir, "dir", "bin", "directory for the volumes' images and the bucket, with 40 GB free")
-	memory := fs.Uint64("memory", 256, "memory of each Kai node, in MiB")
-	fs.DurationVar(&p.ttl, "ttl", 195*time.Second, "expiry of a session; Redis gets a fifth of it")
-	fs.IntVar(&p.lifetimes, "lifetimes", 4, "length of a run; the second half is measured")
-	fs.IntVar(&p.conns, "conns", 48, "connections")
-	fs.IntVar(&p.depth, "depth", 8, "requests that a connection pipelines while the rate is measured")
-	fs.DurationVar(&p.paced, "paced", 30*time.Second, "time for the latencies")
-	fs.DurationVar(&p.interval, "interval", time.Minute, "KAI_BACKUP_INTERVAL")
-	fs.DurationVar(&p.purgeAfter, "purge-after", 10*time.Second, "KAI_PURGE_AFTER")
-	fs.BoolVar(&p.small, "small", true, "check the sizing formulas with a tenth of the data too")
 	systems := fs.String("systems", strings.Join(all, ","), "systems to measure")
+	memories := fs.String("memory", "256,2048", "memory of each Kai node, in MiB; each size gets its own cluster")
+	rates := fs.String("rates", "100,300", "new sessions a second at which latency is measured; 0 for none")
+	depths := fs.String("depths", "1,8", "requests in flight on a connection while the highest rate is measured; "+
+		"0 for none. The rivals and the first cluster of Kai run all, and the other clusters the first")
+	fs.IntVar(&p.conns, "conns", 64, "connections")
+	fs.IntVar(&p.active, "active", 11_500, "sessions in use")
+	fs.DurationVar(&p.ttl, "ttl", 15*time.Second, "expiry of a session after its last request")
+	fs.DurationVar(&p.paced, "paced", 10*time.Second, "measured time for each of -rates")
+	fs.DurationVar(&p.duration, "duration", snapshotInterval,
+		"measured time for each of -depths; a rival gets a third. Whole minutes hold whole cycles of Kai's snapshots")
+	fs.DurationVar(&p.warmUp, "warmup", 0, "time at the first depth before measuring; 0 waits until space is reclaimed")
+	fs.BoolVar(&p.tenfold, "tenfold", false, "also run each build of Kai with ten times the keys in the first -memory")
+	fs.BoolVar(&p.loopback, "loopback", false, "connect the nodes over loopback, without the delay between zones")
+	fs.BoolVar(&p.space, "space", false,
+		"instead, check that Kai's space levels off and follows the sizing formulas (20 minutes)")
 	if err := parse(fs, args, note); err != nil {
 		return nil, err
 	}
 	if err := p.choose(*systems, all); err != nil {
 		return nil, err
 	}
-	if p.earlier != "" {
-		p.systems = slices.Insert(p.systems, 1, zonesKai+earlier)
+	if p.space {
+		p.systems = []string{zonesKai}
+	} else if p.earlier == "" {
+		p.systems = slices.DeleteFunc(p.systems, func(name string) bool { return name == zonesKai+earlier })
 	}
-	p.memory = *memory << 20
+	if err := p.parseLists(*memories, *rates, *depths); err != nil {
+		return nil, err
+	}
+	return p, p.check()
+}
+
+func (p *sessionsPlan) parseLists(memories, rates, depths string) (err error) {
+	sizes, sizesErr := numbers("memory", memories)
+	for _, mib := range sizes {
+		p.memories = append(p.memories, uint64(mib)<<20)
+	}
+	counts, countsErr := numbers("depths", depths)
+	for _, depth := range counts {
+		p.depths = append(p.depths, max(1, int(depth)))
+	}
+	p.rates, err = numbers("rates", rates)
+	return errors.Join(sizesErr, countsErr, err)
+}
+
+func (p *sessionsPlan) check() error {
 	switch {
-	case *memory < 256 || p.conns < zoneCount || p.depth < 1:
-		return nil, usagef("-memory must be at least 256, -conns at least %d, and -depth positive", zoneCount)
-	case p.ttl < shortestTTL || p.lifetimes < 4:
-		return nil, usagef("-ttl must be at least %v, and -lifetimes at least 4", shortestTTL)
-	case p.paced <= 0 || p.purgeAfter <= 0 || p.interval < time.Minute:
-		return nil, usagef("-paced and -purge-after must be positive, and -interval at least a minute")
+	case len(p.systems) == 0:
+		return usagef("-systems %s needs -earlier", zonesKai+earlier)
+	case len(p.memories) == 0 || slices.Min(p.memories) < leastMemory:
+		return usagef("-memory must be at least %d", leastMemory>>20)
+	case len(p.rates)+len(p.depths) == 0:
+		return usagef("there is nothing to measure: -rates and -depths are both empty")
+	case p.conns < zoneCount || p.active < p.conns*len(sessionSteps):
+		return usagef("-conns must be at least %d, and -active at least %d times -conns", zoneCount, len(sessionSteps))
+	case min(p.ttl, p.paced, p.duration) < time.Second || p.warmUp < 0:
+		return usagef("-ttl, -paced and -duration must be at least a second, and -warmup must not be negative")
 	}
-	return p, nil
+	return nil
 }
 
-// partitions gives each partition the share of the write buffer that it has in the modules' nodes.
-func (p *sessionsPlan) partitions() int {
-	switch {
-	case p.memory < 512<<20:
-		return 128
-	case p.memory < 1<<30:
-		return 512
+// program returns the path of a system's server.
+func (p *sessionsPlan) program(system string) string {
+	switch system {
+	case valkeyName:
+		return filepath.Join(p.rivals, "valkey-server")
+	case kvrocksName:
+		return filepath.Join(p.rivals, "kvrocks")
 	}
-	return 1024
+	return p.binary(system)
 }
 
-// activeShare is the part of a node's memory that the sessions in use would fill.
-const activeShare = 8
-
-// pacedPerConn is the most requests a second that a connection sends for the latencies. More would wait for each other.
-const pacedPerConn = 50
-
-// shortestTTL is well above expiryMargin.
-const shortestTTL = 9 * time.Second
-
-// shortened returns a fifth of an expiry.
-func shortened(ttl time.Duration) time.Duration {
-	return max(ttl/5, shortestTTL).Round(time.Second)
-}
-
-// sessionsRun is one system's part of that plan.
-type sessionsRun struct {
-	*sessionsPlan
-	note   io.Writer
-	region region
-	system *system
-	load   *sessionLoad
-	result sessionsResult
-}
-
-func (r *sessionsRun) progress(format string, args ...any) {
-	_, _ = fmt.Fprintf(r.note, r.result.system+": "+format+"\n", args...)
-}
-
-// inRegion starts the system on new volumes, measures it, and removes everything.
-func (r *sessionsRun) inRegion(ctx context.Context, measure func(context.Context) error) error {
-	r.system = &system{name: r.result.system, zonePort: firstPort, env: []string{
-		fmt.Sprint("KAI_MEMORY_LIMIT=", r.memory), fmt.Sprint("KAI_BACKUP_INTERVAL=", r.interval),
-		fmt.Sprint("KAI_PURGE_AFTER=", r.purgeAfter), fmt.Sprint("KAI_PARTITIONS=", r.partitions()),
-	}}
-	r.progress("starting in three zones")
-	err := r.start(ctx)
-	if err == nil {
-		err = cmp.Or(measure(ctx), r.system.alive())
-	}
-	if r.load != nil {
-		r.load.close()
-	}
-	r.system.close()
-	if ctx.Err() != nil {
-		err = context.Cause(ctx) // any other error follows from it
-	}
-	if err != nil {
-		err = fmt.Errorf("%s: %w", r.result.system, err)
-	}
-	return errors.Join(err, r.region.close())
-}
-
-func (r *sessionsRun) start(ctx context.Context) (err error) {
-	if err := r.region.create(r.dir); err != nil {
-		return err
-	}
-	s := r.system
-	s.zones = r.region.zones
-	if r.result.empty, err = r.sampleVolumes(); err != nil {
-		return err
-	}
-	if err := s.launch(ctx, r.binary(s.name), r.region.dir); err != nil {
-		return err
-	}
-	if !isRedis(s.name) {
-		if err := cmp.Or(r.confine(), s.awaitSnapshot(ctx)); err != nil {
-			return err
+// cases returns the clusters in the order in which they run. Clusters of Kai that are compared follow each other.
+func (p *sessionsPlan) cases() (cases []sessionsCase) {
+	for _, system := range p.systems {
+		if isRival(system) {
+			cases = append(cases, sessionsCase{system: system, ttl: p.ttl, active: p.active, depths: p.depths})
 		}
 	}
-	r.load, err = dialSessions(ctx, s.targets, dialectOf(s.name), r.conns)
-	r.load.active = int(r.memory / activeShare / sessionBytes)
-	return err
-}
-
-// confine limits the memory of each node, and with that its page cache.
-func (r *sessionsRun) confine() error {
-	for n, p := range r.system.procs {
-		group := r.region.zones[n].throttle
-		limit := filepath.Join(string(group), "memory.max")
-		if _, err := os.Stat(limit); err == nil { // cgroup v2 has one hierarchy
-			if err := os.WriteFile(limit, fmt.Append(nil, r.memory), 0); err != nil {
-				return err
+	depths := p.depths
+	addKai := func(c sessionsCase) {
+		for _, c.system = range p.systems {
+			if !isRival(c.system) {
+				c.depths, depths = depths, depths[:min(1, len(depths))]
+				cases = append(cases, c)
 			}
-			continue
-		}
-		group, err := cgroup.LimitMemory(filepath.Base(r.region.dir)+"-"+p.name, r.memory)
-		if err != nil {
-			return fmt.Errorf("cannot limit a node's memory: %w", err)
-		}
-		r.region.undo = append(r.region.undo, group.Remove)
-		if err := group.Add(p.cmd.Process.Pid); err != nil {
-			return err
 		}
 	}
-	return nil
-}
-
-// runFor has the load run for a time.
-func (r *sessionsRun) runFor(ctx context.Context, d time.Duration, rate float64, depth int) error {
-	limited, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	return cmp.Or(r.load.run(limited, rate, depth), ctx.Err())
-}
-
-// runWarmingUp is runFor. An unlimited load is slowed during the warm-up, to half of the rate with which it begins:
-// nothing is removed yet, so a system would take more than it can sustain, and pay for that while it is measured.
-func (r *sessionsRun) runWarmingUp(ctx context.Context, total, warmUp time.Duration, rate float64) error {
-	if rate > 0 {
-		return r.runFor(ctx, total, rate, r.depth)
+	for _, memory := range p.memories {
+		addKai(sessionsCase{memory: memory, ttl: p.ttl, active: p.active})
 	}
-	trial := warmUp / 10
-	if err := r.runFor(ctx, trial, 0, r.depth); err != nil {
-		return err
+	if p.tenfold {
+		addKai(sessionsCase{memory: p.memories[0], ttl: 10 * p.ttl, active: 10 * p.active, tenfold: true})
 	}
-	if err := r.runFor(ctx, warmUp-trial, float64(r.load.created.Load())/trial.Seconds()/2, r.depth); err != nil {
-		return err
-	}
-	return r.runFor(ctx, total-warmUp, 0, r.depth)
-}
-
-// measureFull measures the rate that the system sustains, and then its latencies at half of that rate.
-func (r *sessionsRun) measureFull(ctx context.Context) error {
-	r.load.ttl = r.ttl
-	if isRedis(r.system.name) { // it is faster, and would need several times the memory
-		r.load.ttl = shortened(r.ttl)
-	}
-	if err := r.sustain(ctx, 0); err != nil {
-		return err
-	}
-	rate := r.result.rate() / 2
-	r.progress("latencies at %.0f sessions/s", rate)
-	if more := int(rate)*len(sessionSteps)/pacedPerConn - r.conns; more > 0 {
-		if err := r.load.addClients(ctx, r.system.targets, dialectOf(r.system.name), more); err != nil {
-			return err
-		}
-	}
-	if err := r.runFor(ctx, r.paced, rate, 1); err != nil {
-		return err
-	}
-	for _, c := range r.load.clients {
-		for kind, latencies := range c.latencies {
-			r.result.latencies[kind] = append(r.result.latencies[kind], latencies...)
-		}
-	}
-	r.noteFailures()
-	return nil
-}
-
-// measureSmall runs at half the rate and a fifth of the lifetime of a full run.
-func (r *sessionsRun) measureSmall(ctx context.Context, full sessionsResult) error {
-	r.load.ttl, r.load.active = shortened(r.ttl), r.load.active/10
-	err := r.sustain(ctx, full.rate()/2)
-	r.noteFailures()
-	return err
-}
-
-func (r *sessionsRun) noteFailures() {
-	r.result.failed = r.load.failed.Load()
-	if first := r.load.firstFailure.Load(); first != nil {
-		r.progress("%d requests failed, the first with: %v", r.result.failed, *first)
-	}
-}
-
-// sustain runs the load for all its lifetimes, and samples the system meanwhile. For Kai, a lifetime counts as at least
-// the time between two snapshots, in which it purges once.
-func (r *sessionsRun) sustain(ctx context.Context, rate float64) error {
-	const sampleEvery, reportEvery = 2 * time.Second, 15
-	cycle := r.load.ttl + r.load.ttl/10 // a session is in use for part of its life
-	if !isRedis(r.system.name) {
-		cycle = max(cycle, r.interval)
-	}
-	total, unpurged := time.Duration(r.lifetimes)*cycle, r.load.ttl
-	if !isRedis(r.system.name) {
-		unpurged += r.interval + r.purgeAfter
-	}
-	r.result.ttl, r.result.active = r.load.ttl, r.load.active
-	r.progress("sessions expire after %v, and the run takes %v", r.load.ttl, total)
-	running, stop := context.WithCancelCause(ctx)
-	go func() { stop(r.runWarmingUp(ctx, total, min(unpurged, total/3), rate)) }()
-	var failure error
-	for began := time.Now(); pause(running, sampleEvery); {
-		s, err := r.sample(ctx)
-		if err != nil { // the load ends by itself, and its error may say more
-			failure = cmp.Or(failure, err)
-			continue
-		}
-		r.result.samples = append(r.result.samples, s)
-		if n := len(r.result.samples); n > reportEvery && n%reportEvery == 1 {
-			r.progress("%v: %v", time.Since(began).Round(time.Second), s.since(r.result.samples[n-1-reportEvery]))
-		}
-	}
-	if err := context.Cause(running); !errors.Is(err, context.Canceled) {
-		return err
-	}
-	return cmp.Or(ctx.Err(), failure)
+	return cases
 }

@@ -4,151 +4,35 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
-const (
-	// levelGrowth is by how much the peak of the space may grow from the third quarter of a run to the last.
-	levelGrowth = 1.15
-	// sizingTolerance is how far the formulas of docs/sizing.md may be from a measurement.
-	sizingTolerance = 0.3
-)
-
-// sessionsResult is what was measured of one system.
-type sessionsResult struct {
-	system    string
-	ttl       time.Duration
-	active    int          // sessions in use
-	empty     volumeCounts // before the system started
-	samples   []sessionSample
-	latencies [3][]float64 // by sessionStep
-	failed    int64
-}
-
-// steady returns the first and the last sample of the second half of the run.
-func (r *sessionsResult) steady() (first, last sessionSample) {
-	return r.samples[len(r.samples)/2], r.samples[len(r.samples)-1]
-}
-
-// rate is the number of new sessions a second.
-func (r *sessionsResult) rate() float64 {
-	first, last := r.steady()
-	return (last.created - first.created) / last.at.Sub(first.at).Seconds()
-}
-
-// perSession returns by how much a counter has grown for each new session.
-func (r *sessionsResult) perSession(counter func(sessionSample) float64) float64 {
-	first, last := r.steady()
-	return (counter(last) - counter(first)) / (last.created - first.created)
-}
-
-// lifetime is the time from a session's creation to its expiry.
-func (r *sessionsResult) lifetime() time.Duration {
-	return r.ttl + time.Duration(float64(r.active)/r.rate()*float64(time.Second))
-}
-
-func (r *sessionsResult) live() float64 { return r.rate() * r.lifetime().Seconds() * sessionBytes }
-
-// peaks returns the most space that a volume has held in the third and in the last quarter of the run.
-func (r *sessionsResult) peaks() (third, last float64) {
-	for i, s := range r.samples {
-		switch 4 * i / len(r.samples) {
-		case 2:
-			third = max(third, s.used)
-		case 3:
-			last = max(last, s.used)
-		}
-	}
-	return third, last
-}
-
-func (r *sessionsResult) peak() float64 {
-	third, last := r.peaks()
-	return max(third, last)
-}
-
-func (r *sessionsResult) levelsOff() bool {
-	third, last := r.peaks()
-	return last <= levelGrowth*third
-}
-
-// sessionWrites is how many of a session's steps store its value.
-const sessionWrites = 2
-
-// perByte returns a volume's traffic for each byte that clients have stored.
-func (r *sessionsResult) perByte(counter func(sessionSample) float64) float64 {
-	return r.perSession(counter) / (sessionWrites * sessionBytes)
-}
-
-func (r *sessionsResult) latency(kind sessionStep) string {
-	all := slices.Sorted(slices.Values(r.latencies[kind]))
-	if len(all) == 0 {
-		return ""
-	}
-	return milliseconds(all[len(all)/2]) + "; " + milliseconds(all[len(all)*99/100])
+// acknowledgements say what a client knows once its write has been answered. METHOD.md describes how to verify them.
+var acknowledgements = map[string]string{
+	zonesKai:           "two of the three nodes have synced the write.",
+	zonesKai + earlier: "two of the three nodes have synced the write.",
+	valkeyName: "`appendfsync always` and `WAITAOF 1 1`: the primary and one of two replicas have synced the write. " +
+		"Other clients can read it earlier, and a failover to the other replica can lose it.",
+	kvrocksName: "synced writes and `WAIT 1`: the primary and one of two replicas have synced the write. " +
+		"Other clients can read it earlier, and a failover to the other replica can lose it.",
 }
 
 // sessionsReport is the result of "kaibench sessions".
 type sessionsReport struct {
-	command, machine string
-	plan             *sessionsPlan
-	results          []sessionsResult
-	small            *sessionsResult
+	plan    *sessionsPlan
+	results []sessionsResult
 }
 
-// sizingCheck compares a formula of docs/sizing.md with a measurement.
-type sizingCheck struct {
-	what                string
-	predicted, measured float64
-}
-
-func (c sizingCheck) holds() bool { return math.Abs(c.predicted/c.measured-1) <= sizingTolerance }
-
-// sizing applies the formulas of docs/sizing.md, "Sessions", to a rate of new sessions. It returns the bytes on a
-// node's disk, and those that it writes a second.
-func (p *sessionsPlan) sizing(rate float64, lifetime time.Duration, saturated bool) (disk, written float64) {
-	const overhead, amplification, fixed = 150, 2.5, 60e6
-	inflow := rate * sessionWrites * (sessionKeyLen + meanSession + overhead)
-	kept := lifetime + 2*p.interval + p.purgeAfter
-	if saturated {
-		kept += 2 * p.interval
-	}
-	return inflow*kept.Seconds() + fixed, inflow * amplification
-}
-
-// sizingChecks applies the formulas to the runs of the working tree's Kai.
-func (r *sessionsReport) sizingChecks() (checks []sizingCheck) {
-	i := slices.IndexFunc(r.results, func(res sessionsResult) bool { return res.system == zonesKai })
-	if i < 0 {
-		return nil
-	}
-	for _, res := range []*sessionsResult{&r.results[i], r.small} {
-		if res == nil {
-			continue
-		}
-		disk, written := r.plan.sizing(res.rate(), res.lifetime(), res != r.small)
-		measured := res.rate() * res.perSession(func(s sessionSample) float64 { return s.written })
-		at := fmt.Sprintf("%s MB live: ", grouped(res.live()/1e6))
-		checks = append(checks,
-			sizingCheck{at + "disk, MB", disk / 1e6, res.peak() / 1e6},
-			sizingCheck{at + "written, kB/s", written / 1e3, measured / 1e3})
-	}
-	return checks
-}
-
-// verdict fails if the space of the working tree's Kai grows, or if a formula is wrong.
+// verdict fails if a cluster refused more than 1% of a row's requests, because a refusal costs less than an answer.
 func (r *sessionsReport) verdict() (err error) {
 	for _, res := range r.results {
-		if res.system == zonesKai && !res.levelsOff() {
-			err = errors.New("the space that Kai takes does not level off")
-		}
-	}
-	for _, c := range r.sizingChecks() {
-		if !c.holds() {
-			err = errors.Join(err, fmt.Errorf("the formula of docs/sizing.md is wrong at %s", c.what))
+		for row, w := range res.rows {
+			if w.grown(requestsFailed) > w.grown(sessionsCreated)*float64(len(sessionSteps))/100 {
+				err = errors.Join(err, fmt.Errorf("%v: more than 1%% of the requests failed with %v", res, row))
+			}
 		}
 	}
 	return err
@@ -156,59 +40,144 @@ func (r *sessionsReport) verdict() (err error) {
 
 // print writes the report as Markdown, with the tables of docs/benchmarks.md.
 func (r *sessionsReport) print(out io.Writer) {
-	row := func(cells ...string) { _, _ = fmt.Fprintf(out, "| %s |\n", strings.Join(cells, " | ")) }
-	each := func(title string, cell func(*sessionsResult) string) {
-		cells := []string{title}
-		for i := range r.results {
-			cells = append(cells, cell(&r.results[i]))
-		}
-		row(cells...)
+	if len(r.results) == 0 {
+		return
 	}
-	ratio := func(v float64) string { return fmt.Sprintf("%.2f", v) }
-	_, _ = fmt.Fprintf(out, "\n`%s`\n\n%s\n\n", r.command, r.machine)
-	labels := zonesReport{plan: &zonesPlan{plan: r.plan.plan}}
-	each("", func(res *sessionsResult) string { return labels.label(res.system) })
-	_, _ = fmt.Fprintf(out, "|%s\n", strings.Repeat("---|", len(r.results)+1))
-	each("Sessions a second; ratio", func(res *sessionsResult) string {
-		return grouped(res.rate()) + "; " + ratio(res.rate()/r.results[0].rate())
-	})
-	each("Lifetime, s", func(res *sessionsResult) string { return grouped(res.lifetime().Seconds()) })
-	each("Live data, MB; ÷ a Kai node's memory", func(res *sessionsResult) string {
-		return grouped(res.live()/1e6) + "; " + ratio(res.live()/float64(r.plan.memory))
-	})
-	each("Space levels off; last ÷ third quarter", func(res *sessionsResult) string {
-		third, last := res.peaks()
-		return map[bool]string{true: "Yes", false: "No"}[res.levelsOff()] + "; " + ratio(last/third)
-	})
-	each("Disk ÷ live data", func(res *sessionsResult) string { return ratio(res.peak() / res.live()) })
-	each("Purged for each new session", func(res *sessionsResult) string {
-		if isRedis(res.system) {
-			return ""
-		}
-		return ratio(res.perSession(func(s sessionSample) float64 { return s.purged }))
-	})
-	each("CPU time of all nodes for a session, µs", func(res *sessionsResult) string {
-		return grouped(res.perSession(func(s sessionSample) float64 { return float64(s.cpu.Microseconds()) }))
-	})
-	each("Bytes written; read, for each byte stored", func(res *sessionsResult) string {
-		return ratio(res.perByte(func(s sessionSample) float64 { return s.written })) + "; " +
-			ratio(res.perByte(func(s sessionSample) float64 { return s.read }))
-	})
-	each("Snapshots: bytes downloaded for each byte uploaded", func(res *sessionsResult) string {
-		if first, last := res.steady(); last.uploaded > first.uploaded {
-			return ratio((last.downloaded - first.downloaded) / (last.uploaded - first.uploaded))
-		}
-		return ""
-	})
-	for _, kind := range []sessionStep{readSession, writeSession, touchSession} {
-		name := [...]string{writeSession: "Set", readSession: "Get", touchSession: "Touch"}[kind]
-		each(name+" p50; p99 at half the rate, ms", func(res *sessionsResult) string { return res.latency(kind) })
+	network := fmt.Sprintf("The round trip between zones is %v.", healthyRoundTrip)
+	if r.plan.loopback {
+		network = "The nodes are on loopback."
 	}
-	each("Failed requests", func(res *sessionsResult) string { return grouped(float64(res.failed)) })
-	if checks := r.sizingChecks(); len(checks) > 0 {
-		_, _ = fmt.Fprint(out, "\n| A Kai node | By the formulas | Measured | Ratio |\n|---|---|---|---|\n")
-		for _, c := range checks {
-			row(c.what, grouped(c.predicted), grouped(c.measured), ratio(c.predicted/c.measured))
-		}
+	_, _ = fmt.Fprintf(out, "\n%s There are %d connections. DEFLATE shrinks a value to %.2f of its size.\n\n"+
+		"What an acknowledgement means:\n\n", network, r.plan.conns, sessionCompression())
+	for _, system := range r.plan.systems {
+		_, _ = fmt.Fprintf(out, "- %s: %s\n", r.label(system), acknowledgements[system])
+	}
+	for _, depth := range r.plan.depths {
+		printRates(r.newTable(out, sessionsRow{depth: depth}))
+	}
+	for _, rate := range r.plan.rates {
+		printLatencies(r.newTable(out, sessionsRow{depth: 1, rate: rate}))
 	}
 }
+
+// label names a system, and a rival's version.
+func (r *sessionsReport) label(system string) string {
+	name := sessionsCase{system: system}.String()
+	if !isRival(system) {
+		return name
+	}
+	out, _ := exec.Command(r.plan.program(system), "--version").Output() // without it, the label has no version
+	return strings.TrimSpace(name + " " + string(regexp.MustCompile(`\d+\.\d+\.\d+`).Find(out)))
+}
+
+// sessionsTable has a column for each cluster that has run a row of the benchmark.
+type sessionsTable struct {
+	out     io.Writer
+	row     sessionsRow
+	columns []sessionsResult
+}
+
+func (r *sessionsReport) newTable(out io.Writer, row sessionsRow) sessionsTable {
+	t, titles := sessionsTable{out: out, row: row}, []string{row.String()}
+	for _, res := range r.results {
+		if res.rows[row] != nil {
+			t.columns, titles = append(t.columns, res), append(titles, res.String())
+		}
+	}
+	printTableHead(out, titles...)
+	return t
+}
+
+// line prints a cell for each column, unless all are empty.
+func (t sessionsTable) line(title string, cell func(sessionsCase, *sessionsWindow) string) {
+	var cells []string
+	for _, res := range t.columns {
+		cells = append(cells, cell(res.sessionsCase, res.rows[t.row]))
+	}
+	if strings.Join(cells, "") != "" {
+		printTableRow(t.out, append([]string{title}, cells...)...)
+	}
+}
+
+// perSession prints counters for each new session, divided by unit.
+func (t sessionsTable) perSession(title string, unit float64, counters ...sessionCounter) {
+	t.line(title, func(c sessionsCase, w *sessionsWindow) string {
+		if isRival(c.system) && counters[0] >= bytesAllocated {
+			return ""
+		}
+		var figures []string
+		for _, counter := range counters {
+			figures = append(figures, figure(new(w.perSession(counter)/unit)))
+		}
+		return strings.Join(figures, "; ")
+	})
+}
+
+// ratios prints the rate and the CPU time of each Kai, divided by those of the other column that isBase accepts.
+func (t sessionsTable) ratios(name string, isBase func(c, other sessionsCase) bool) {
+	t.line("Rate; CPU time ÷ "+name, func(c sessionsCase, w *sessionsWindow) string {
+		i := slices.IndexFunc(t.columns, func(other sessionsResult) bool { return isBase(c, other.sessionsCase) })
+		if i < 0 || isRival(c.system) || t.columns[i].rows[t.row] == w {
+			return ""
+		}
+		base := t.columns[i].rows[t.row]
+		return twoDecimals(w.rate()/base.rate()) + "; " +
+			twoDecimals(w.perSession(cpuMicroseconds)/base.perSession(cpuMicroseconds))
+	})
+}
+
+func (t sessionsTable) failures() {
+	title := fmt.Sprint("Failed requests; round trips over ", stallAfter)
+	t.line(title, func(_ sessionsCase, w *sessionsWindow) string {
+		return grouped(w.grown(requestsFailed)) + "; " + grouped(w.grown(roundTripsStalled))
+	})
+}
+
+func printRates(t sessionsTable) {
+	t.line("Sessions a second", func(_ sessionsCase, w *sessionsWindow) string { return grouped(w.rate()) })
+	t.perSession("CPU time of all nodes for a session, µs", 1, cpuMicroseconds)
+	t.ratios("Valkey's", func(_, other sessionsCase) bool { return other.system == valkeyName })
+	t.ratios("Kvrocks'", func(_, other sessionsCase) bool { return other.system == kvrocksName })
+	t.ratios("the earlier Kai's", func(c, other sessionsCase) bool {
+		return other.system == zonesKai+earlier && other.memory == c.memory && other.tenfold == c.tenfold
+	})
+	t.ratios("those with a tenth of the keys", func(c, other sessionsCase) bool {
+		return other.system == c.system && other.memory == c.memory && !other.tenfold
+	})
+	t.line("Cores in use", func(_ sessionsCase, w *sessionsWindow) string { return twoDecimals(w.cores()) })
+	t.line("Live keys; live data, MB; peak of a disk, MB", func(c sessionsCase, w *sessionsWindow) string {
+		keys := c.liveKeys(w.rate())
+		return grouped(keys) + "; " + grouped(keys*sessionBytes/1e6) + "; " + grouped(w.peak/zoneCount/1e6)
+	})
+	t.perSession("For a session: context switches", 1, contextSwitches)
+	t.perSession("kB allocated", 1e3, bytesAllocated)
+	t.perSession("kB written; read", 1e3, bytesWritten, bytesRead)
+	t.perSession("kB uploaded as log; as snapshots; downloaded", 1e3,
+		logBytesUploaded, snapshotBytesUploaded, bytesDownloaded)
+	t.perSession("Records purged", 1, recordsPurged)
+	t.failures()
+}
+
+func printLatencies(t sessionsTable) {
+	for kind, name := range [...]string{writeSession: "Set", readSession: "Get", touchSession: "Touch"} {
+		t.line(name+" p50; p99, ms", func(_ sessionsCase, w *sessionsWindow) string {
+			all := w.latencies[kind]
+			if len(all) == 0 {
+				return ""
+			}
+			return milliseconds(all[len(all)/2]) + "; " + milliseconds(all[len(all)*99/100])
+		})
+	}
+	t.line("Sessions a second, as sent", func(_ sessionsCase, w *sessionsWindow) string { return grouped(w.rate()) })
+	t.failures()
+}
+
+func printTableRow(out io.Writer, cells ...string) {
+	_, _ = fmt.Fprintf(out, "| %s |\n", strings.Join(cells, " | "))
+}
+
+func printTableHead(out io.Writer, titles ...string) {
+	_, _ = fmt.Fprintf(out, "\n| %s |\n|%s\n", strings.Join(titles, " | "), strings.Repeat("---|", len(titles)))
+}
+
+func twoDecimals(v float64) string { return fmt.Sprintf("%.2f", v) }
