@@ -14,8 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
-
-	"kai/node/internal/base/oneline"
 )
 
 const (
@@ -27,18 +25,7 @@ const (
 	lastExpiry = 4_260_211_199
 )
 
-// jsonRecord is one line of the format in docs/import-export.md.
-type jsonRecord struct {
-	Key         *string `json:"key,omitempty"`
-	KeyBase64   *string `json:"key_base64,omitempty"`
-	Value       *string `json:"value,omitempty"`
-	ValueBase64 *string `json:"value_base64,omitempty"`
-	Flags       uint32  `json:"flags,omitempty"`
-	Expires     int64   `json:"expires,omitempty"`
-	Deleted     bool    `json:"deleted,omitempty"`
-}
-
-// inputRecord is a jsonRecord as other programs write it, with numbers in any form.
+// inputRecord is one line of the format in docs/import-export.md. Other programs write its numbers in any form.
 type inputRecord struct {
 	Key         *string `json:"key"`
 	KeyBase64   *string `json:"key_base64"`
@@ -63,59 +50,6 @@ func (n *number) UnmarshalJSON(text []byte) error {
 	}
 	*n = number(f)
 	return nil
-}
-
-// Writer writes records as JSON Lines that are safe to show on a terminal.
-type Writer struct {
-	*bufio.Writer
-	encoder *json.Encoder
-}
-
-// NewWriter returns a Writer, which the caller must flush.
-func NewWriter(w io.Writer) Writer {
-	buffer := bufio.NewWriterSize(w, 256<<10)
-	encoder := json.NewEncoder(oneline.JSONWriter{To: buffer})
-	encoder.SetEscapeHTML(false)
-	return Writer{buffer, encoder}
-}
-
-// Record writes one line.
-func (w Writer) Record(r Record) error {
-	j := jsonRecord{Flags: r.Flags, Expires: r.Expires, Deleted: r.Deleted}
-	j.Key, j.KeyBase64 = textOrBase64(r.Key)
-	if r.Deleted {
-		return w.encoder.Encode(j)
-	}
-	if len(r.Value) > partBytes {
-		return w.largeRecord(j, r.Value)
-	}
-	j.Value, j.ValueBase64 = textOrBase64(r.Value)
-	return w.encoder.Encode(j)
-}
-
-// Key writes one line with only a key, which is in base64 if encode is set or if it is not text.
-func (w Writer) Key(key []byte, encode bool) error {
-	var j jsonRecord
-	if encode {
-		j.KeyBase64 = new(base64.StdEncoding.EncodeToString(key))
-	} else {
-		j.Key, j.KeyBase64 = textOrBase64(key)
-	}
-	return w.encoder.Encode(j)
-}
-
-func isText(b []byte) bool {
-	control := func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' || r == 0x7f }
-	// Escapes at most double the text, or triple it if it has hidden characters.
-	fits := len(b) <= MaxValue/3 || len(b) <= MaxValue/2 && !bytes.ContainsFunc(b, oneline.Hidden)
-	return fits && utf8.Valid(b) && !bytes.ContainsFunc(b, control)
-}
-
-func textOrBase64(b []byte) (text, encoded *string) {
-	if isText(b) {
-		return new(string(b)), nil
-	}
-	return nil, new(base64.StdEncoding.EncodeToString(b))
 }
 
 // objectAfterCR matches a line that holds several, because they end without a line feed.
