@@ -318,6 +318,10 @@ about.zones = "3 min" "Kai, Redis and etcd across three zones, and the bytes bet
 needs.zones = bin/kaibench
 run.zones   = bin/kaibench zones $(BENCH)
 
+about.paths = "4 min" "Other protocols, hot keys, large values, import, export and restore beside the released build"
+needs.paths = bin/kaibench $(EARLIER)
+run.paths   = bin/kaibench paths -earlier $(EARLIER) $(BENCH)
+
 about.order = "2 min" "Each KAI_PIPELINE_ORDER, as medians of five runs (ignores BENCH)"
 run.order   = mkdir -p bin && \
   { go test -vet=off ./node -run '^$$' -bench PipelineOrder -count 5 >bin/order.txt || ! cat bin/order.txt; } && \

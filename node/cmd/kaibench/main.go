@@ -8,6 +8,7 @@
 //	kaibench life      what a wake, a restart, a move, a hibernation and a recovery cost for each gigabyte
 //	kaibench faults    latency and errors while one of three nodes is sick, and the rate of quiet sets
 //	kaibench zones     Kai, Redis and etcd across three zones, and Kai's bytes between zones
+//	kaibench paths     the other protocols, hot keys, large values, import, export and restore
 //
 // It shares its machine with the servers it measures, so it is built to be cheap: whatever the
 // generator burns is missing on the other side. A request is copied together from parts made once,
@@ -70,6 +71,10 @@ Measure Kai, Redis and etcd across three zones, healthy and with a sick zone (Li
   kaibench zones -kai bin/kai
   kaibench zones -systems kai-3-always -earlier old/kai    two builds of Kai
 
+Measure the other protocols, hot keys, large values, import, export and restore, beside another build:
+  kaibench paths -kai bin/kai -earlier old/kai
+  kaibench paths -earlier old/kai -rows set,incr,cas -rounds 2
+
 "kaibench COMMAND -h" lists a command's flags.
 node/cmd/kaibench/METHOD.md says how each figure is measured.
 Exit codes: 0 success, 1 failure (or a missed threshold with -check), 2 invalid usage.
@@ -107,6 +112,8 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 		err = faultsCommand(ctx, args[1:], out, note)
 	case "zones":
 		err = zonesCommand(ctx, args[1:], out, note)
+	case "paths":
+		err = pathsCommand(ctx, args[1:], out, note)
 	case "delay":
 		err = delayCommand(ctx, args[1:], out, note)
 	case "help", "-h", "-help", "--help":

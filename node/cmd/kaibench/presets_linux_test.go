@@ -54,6 +54,7 @@ var parsers = map[string]func(args []string) error{
 	"resume":   func(args []string) error { return errorOf(parseResume(args, io.Discard)) },
 	"life":     func(args []string) error { return errorOf(parseLife(args, io.Discard)) },
 	"faults":   func(args []string) error { return errorOf(parseFaultPlan(args, io.Discard)) },
+	"paths":    func(args []string) error { return errorOf(parsePaths(args, io.Discard)) },
 	"zones":    func(args []string) error { return errorOf(parseZonesPlan(args, io.Discard)) },
 }
 
