@@ -65,7 +65,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	timeout := c.roundTime(g, m.began, m.began, m.deadline, m.cutoff) // it began just now
 	r := c.rounds.Get().(*round)
 	r.reset(l.p, g, writeQuorum, message.Accept, m.began, timeout)
-	r.era, r.proposed = l.era, b
+	r.era, r.proposed, r.value = l.era, b, c.findValueAtOrigin(l, g, l.batch)
 	r.keep(l.key)
 	if m.trace.sampled() {
 		r.trace.trace = m.trace.trace

@@ -37,12 +37,14 @@ type mutation struct {
 	arrival   arrival.Mark
 	yielded   bool // in the current round; see applyOne
 	// Of a mutation that other coordinators may have too:
-	ticket   receipt.Ticket
-	origins  receipt.Origins // who counts the votes for it
-	traced   *traced         // of the current round's state; nil if its lineage suffices
-	recorded bool            // the result has a receipt in the chosen history
-	unclear  bool            // it was refused because of its ticket
-	version  record.Version  // of the last round that considered it
+	ticket  receipt.Ticket
+	origins receipt.Origins // who counts the votes for it
+	// valueNamed says that a proposal has left its value to the origin.
+	valueNamed bool
+	traced     *traced        // of the current round's state; nil if its lineage suffices
+	recorded   bool           // the result has a receipt in the chosen history
+	unclear    bool           // it was refused because of its ticket
+	version    record.Version // of the last round that considered it
 
 	began time.Duration
 	heard time.Duration // when the reply came that decided it; 0: it was decided otherwise

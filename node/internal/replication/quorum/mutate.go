@@ -384,8 +384,11 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	}
 	c.markTouch(l, &req)
 	c.markUnconditional(l, batch, &req)
-	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(g, batch), traceOf(batch))
+	r := c.newRound(l.p, g, &req, writeQuorum, c.roundTimeout(g, batch), traceOf(batch))
 	defer r.release()
+	r.value = c.findValueAtOrigin(l, g, batch)
+	r.run(&req)
+	r.close()
 	l.noteOutcome(r, b)
 	for _, m := range batch {
 		m.traceRound(r)

@@ -62,6 +62,7 @@ type round struct {
 	// proposed is the ballot of an Accept. rivalled says that a member has refused it for a rival's, however late.
 	proposed record.Ballot
 	rivalled bool
+	value    valueAtOrigin // of an Accept
 
 	outrun mask // see pace.Node.Outrun
 	judged bool // outrun has been set
@@ -157,8 +158,21 @@ func (r *round) ask(call *message.Call, i int) {
 	if i == r.g.self {
 		r.c.Watch(call)
 	}
-	r.g.members[i].replica.Send(call)
+	if r.value.ticket != 0 && r.value.member == i {
+		r.askWithoutValue(call)
+	} else {
+		r.g.members[i].replica.Send(call)
+	}
 	call.Origins = origins
+}
+
+// askWithoutValue sends an accept to the member that has its value.
+func (r *round) askWithoutValue(call *message.Call) {
+	short := r.c.call()
+	defer r.c.recycle(short)
+	short.Request, short.Completion, short.Index = call.Request, call.Completion, call.Index
+	field.SetValueOfTicket(&short.Request, r.value.ticket)
+	r.g.members[call.Index].replica.Send(short)
 }
 
 // unsent returns those of the other members just asked that are Busy already: their links have refused the request.
@@ -210,7 +224,7 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.max, r.atMax, r.outbidBy = record.Ballot{}, 0, record.Ballot{}
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
 	r.key, r.acked, r.replaced = r.key[:0], 0, arrival.Mark{}
-	r.proposed, r.rivalled = record.Ballot{}, false
+	r.proposed, r.rivalled, r.value = record.Ballot{}, false, valueAtOrigin{}
 	r.busy, r.otherEpoch, r.ignored = 0, 0, 0
 	r.judged, r.hold, r.holders, r.wanted, r.size = false, record.Ballot{}, 0, 0, 0
 	if cap(r.state) > keepBuffer {

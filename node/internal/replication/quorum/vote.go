@@ -39,9 +39,13 @@ type voter struct {
 	self    []byte // this node's ID
 }
 
-// Watch makes this node vote if a request asks for that. The local replica must get the request next.
+// Watch makes this node vote if a request asks for that, and adds a value that it leaves to this node. The local
+// replica must get the request next.
 func (c *Coordinator) Watch(call *message.Call) {
-	if call.Kind != message.Accept || len(call.Origins) == 0 {
+	if call.Kind != message.Accept {
+		return
+	}
+	if c.supplyValue(call); len(call.Origins) == 0 {
 		return
 	}
 	v := c.voters.Get().(*voter)

@@ -11,12 +11,14 @@ import (
 // touch is accept for a record that keeps the value of its field.TouchedState. It refuses one that came without that
 // value, unless this replica holds that very state.
 func (r *Replica) touch(call *message.Call, patient bool) {
-	whole := *call
+	whole := r.answers.Get().(*message.Call)
+	defer func() { *whole = message.Call{}; r.answers.Put(whole) }()
+	*whole = *call
 	whole.Room = nil
 	whole.Touch = !r.Unloaded(call.Partition) // the store may lack what the origin has
 	head := call.Request.Record
 	if !lacksValue(call) { // this node's coordinator has read the value, or it has been added before
-		r.accept(&whole, patient)
+		r.accept(whole, patient)
 		return
 	}
 	// The state may be among the staged writes, which cannot be read.
@@ -55,7 +57,7 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 	case !same || !intact:
 		r.nack(call, held)
 	default:
-		r.accept(&whole, patient)
+		r.accept(whole, patient)
 		return
 	}
 	call.Completion.Done(call)

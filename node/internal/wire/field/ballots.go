@@ -56,6 +56,25 @@ func SetTouch(q *message.Request, state record.Ballot) { q.Touch, q.Ballot = tru
 // TouchedState returns the ballot of the state whose value a touch keeps.
 func TouchedState(q *message.Request) record.Ballot { return q.Ballot }
 
+// ticketEpoch marks the TouchedState of an Accept as a ticket. No state has that epoch.
+const ticketEpoch = math.MaxUint32
+
+// SetValueOfTicket leaves out the value of an Accept for the node that has forwarded it with that ticket. The Accept
+// then describes no Prior. It needs cluster version 7.
+func SetValueOfTicket(q *message.Request, ticket uint64) {
+	q.Touch, q.Ballot, q.Before = true, record.Ballot{Epoch: ticketEpoch, Stamp: record.Stamp(ticket)}, message.Before{}
+}
+
+// ValueOfTicket returns the ticket of the mutation that has the value of an Accept, if it names one.
+func ValueOfTicket(q *message.Request) (ticket uint64, named bool) {
+	return uint64(q.Ballot.Stamp), q.Touch && q.Ballot.Epoch == ticketEpoch
+}
+
+// SetWhole undoes SetValueOfTicket, given the whole record.
+func SetWhole(q *message.Request, enc []byte) {
+	q.Touch, q.Ballot, q.Record = false, record.Ballot{}, enc
+}
+
 // Prior describes the state that an Accept replaces. A replica whose leaf has the same sum holds that state too, and
 // need not look it up.
 type Prior struct {
