@@ -54,6 +54,7 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 // put stages the record of call in the place of the state at the given ballot. Its stripe is locked.
 func (r *Replica) put(call *message.Call, replaced record.Ballot, c *commit) {
 	if call.Touch && replaced == field.TouchedState(&call.Request) {
+		r.opts.Touched(call.Hash, call.Key, replaced, c.ballot)
 		r.storage.Touch(call.Partition, call.Hash, call.Key, call.Request.Record, c)
 		return
 	}
