@@ -17,9 +17,10 @@ import (
 //
 //	log/<cluster>/<hour>/<Unix nanoseconds>-<node>    header length 4 | wrapped header | wrapped frames
 const (
-	logDir    = "log/"
-	logHour   = "2006010215"
-	logFormat = 1
+	logDir  = "log/"
+	logHour = "2006010215"
+	// logFormatWhole is the format of an object whose records all have their values, and logFormat that of any other.
+	logFormatWhole, logFormat = 1, 2
 	// logFrameSize is small, so that a reader of a few partitions fetches little else.
 	logFrameSize = 256 << 10
 )
@@ -60,6 +61,8 @@ type LogHeader struct {
 	Closes uint32 `json:"closes,omitempty"`
 	// Unsure is a period, by the log's times, in which those were not the times that the nodes' clocks showed.
 	Unsure Period `json:"unsure,omitzero"`
+	// References must be set if a record lacks its value.
+	References LogReferences `json:"references,omitzero"`
 
 	length int64 // in the object, with its prefix
 }
@@ -70,7 +73,7 @@ type Period struct {
 	To   time.Time `json:"to,omitzero"`
 }
 
-// LogFrame describes records of the partitions from First to Last.
+// LogFrame describes records of the partitions from First to Last. Raw includes the values that they lack.
 type LogFrame struct {
 	First   int   `json:"first"`
 	Last    int   `json:"last"`
@@ -116,6 +119,11 @@ func (l *LogBuilder) Size() int { return l.size }
 
 // Add copies a record that was current at some time after read. Records should come roughly in partition order.
 func (l *LogBuilder) Add(partition int, read time.Time, key, value []byte) {
+	l.AddRecord(partition, LogRecord{Read: read, Key: key, Value: value}, 0)
+}
+
+// AddRecord is Add for a record that may lack its value, which has omitted bytes.
+func (l *LogBuilder) AddRecord(partition int, r LogRecord, omitted int) {
 	last := len(l.raw) - 1
 	if last < 0 || len(l.raw[last]) >= logFrameSize {
 		var raw []byte
@@ -126,14 +134,20 @@ func (l *LogBuilder) Add(partition int, read time.Time, key, value []byte) {
 		l.read = time.Time{}
 		last++
 	}
-	if !read.Equal(l.read) { // a record without a key holds the time of those that follow it
-		l.raw[last] = AppendRecord(l.raw[last], nil, binary.LittleEndian.AppendUint64(nil, uint64(read.UnixNano())))
-		l.read = read
+	raw := l.raw[last]
+	if !r.Read.Equal(l.read) { // a record without a key holds the time of those that follow it
+		raw = AppendRecord(raw, nil, binary.LittleEndian.AppendUint64(nil, uint64(r.Read.UnixNano())))
+		l.read = r.Read
 	}
-	l.raw[last] = AppendRecord(l.raw[last], key, value)
+	if !r.Whole() { // or the reference of the next one
+		raw = AppendRecord(raw, nil, r.Ref.encode())
+	}
+	raw = AppendRecord(raw, r.Key, r.Value)
 	f := &l.frames[last]
 	f.First, f.Last, f.Records = min(f.First, partition), max(f.Last, partition), f.Records+1
-	l.size += len(key) + len(value)
+	f.Raw += int64(len(raw) - len(l.raw[last]) + omitted)
+	l.raw[last] = raw
+	l.size += len(r.Key) + len(r.Value)
 }
 
 // Put uploads the records under a name derived from cluster, node and now. It may be repeated after a failure.
@@ -149,10 +163,12 @@ func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeade
 	var frames [][]byte
 	for i, raw := range l.raw {
 		wrapped := b.WrapObject(frameName(name, i), raw)
-		l.frames[i].Raw, l.frames[i].Length = int64(len(raw)), int64(len(wrapped))
+		l.frames[i].Length = int64(len(wrapped))
 		frames = append(frames, wrapped)
 	}
-	h.Format, h.Frames = logFormat, l.frames
+	if h.Format, h.Frames = logFormatWhole, l.frames; h.Refers() {
+		h.Format = logFormat
+	}
 	header, err := json.Marshal(h)
 	if err != nil {
 		return 0, err

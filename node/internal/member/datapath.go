@@ -56,6 +56,7 @@ type DataPath struct {
 	Background *load.Background
 	newestCut  *newestCut // nil without continuous backup
 	journal    *continuous.Journal
+	uploads    *continuous.Uploads
 
 	initial   []ring.Configuration // each partition's first configuration
 	confirmed *confirmed.Table
@@ -197,7 +198,8 @@ func (m *Member) wireReplication(d *DataPath) error {
 		o.PurgeAge = d.purgeAge
 	}
 	if d.journal = m.newJournal(d.Founding.Partitions); d.journal != nil {
-		o.Stored, o.Attached = d.journal.Record, d.journal.Interrupt
+		d.uploads = continuous.NewUploads(min(continuous.UploadsBytes, m.background().Uploads))
+		o.Stored, o.Attached, o.Touched = d.journal.Record, d.journal.Interrupt, d.uploads.Touched
 	}
 	d.Replica = replica.New(tuned(m, o))
 	d.Pace = new(pace.Table)

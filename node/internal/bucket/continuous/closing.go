@@ -191,13 +191,16 @@ func (k *closer) upload(ctx context.Context, cut time.Time, want func(int) bool)
 // that are still open.
 func (k *closer) prove(ctx context.Context, stepIn time.Time) error {
 	c := &chain{Log: k.Log, bucket: k.bucket, cut: k.base.Cut, number: k.Number, known: map[string]*object{}}
-	first := c.cut.Add(-backup.LogOverlap)
+	first := c.start()
 	// Closing rounds that the first listing misses have recent names. If an older object arrives late, the proof fails.
 	recent := later(first, k.o.Wall().Add(-backup.LogOverlap))
 	if err := c.read(ctx, first, k.claim); err != nil {
 		return err
 	}
 	if err := k.awaitOthers(ctx, c, recent, stepIn); err != nil {
+		return err
+	}
+	if err := c.readReferenced(ctx, k.claim); err != nil {
 		return err
 	}
 	name, err := k.putTail(ctx, c)
@@ -263,7 +266,8 @@ func (k *closer) putTail(ctx context.Context, c *chain) (name string, err error)
 		t.Logs = k.earlier.Logs
 	}
 	if len(objects) > 0 || k.era != 0 {
-		t.Logs = append(t.Logs, backup.TailLog{Cluster: k.o.Cluster, Era: k.era, Objects: objects})
+		own := backup.TailLog{Cluster: k.o.Cluster, Era: k.era, Objects: objects}
+		t.Logs = append(t.Logs, withReferenced(own, c.all()))
 	}
 	if k.pending.Delay > 0 {
 		t.Flush = string(k.pending.Encode())

@@ -86,6 +86,11 @@ type Options struct {
 	FlushDue func() time.Time
 	// GiveWay paces the scans of a catch-up. It waits until so many bytes of work are due, or ctx ends.
 	GiveWay func(ctx context.Context, bytes int)
+	// Uploads lets rounds leave out the values of touched records, while MayOmit reports that all nodes can read the
+	// result. LatestCut is archive.Archiver.LatestCut. Set all three or none.
+	Uploads   *Uploads
+	MayOmit   func() bool
+	LatestCut func() (cut time.Time, imminent bool)
 	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
 	// number of concurrent reads, so that their values take about as much memory.
 	ObjectBytes, MaxValueBytes int
@@ -117,6 +122,7 @@ type Log struct {
 	problem    string    // of the last round
 	gap        string    // the problem of the last verification
 	objectTime time.Time // of the last object
+	distrusted time.Time // no record may refer to an object up to this time
 	doubt      doubt
 	prover     prover
 
@@ -129,7 +135,9 @@ type Log struct {
 	// Only the holder of stepping, or one of its rounds under that round's lock, uses the rest.
 	stepping      *semaphore.Weighted
 	uploaded      time.Time          // when the last watermarks were uploaded
-	written       []backup.LogObject // since the newest snapshot
+	written       []backup.LogObject // those that the newest snapshot needs
+	referring     []backup.Period    // for each of them that refers to others, from the oldest of those to itself
+	uploads       int                // objects of ordinary rounds and scans
 	audited       time.Time
 	auditNext     string // the name of one of written
 	originChecked bool

@@ -31,10 +31,12 @@ type round struct {
 	last    bool                 // it follows a final snapshot, so it uploads even if nothing has changed
 	pending int                  // bytes of the keys that wait to be read
 
-	adding chan struct{} // a lock for the rest, which is held during an upload
-	object backup.LogBuilder
-	parts  []string
-	failed error // the last upload of a closing round
+	adding   chan struct{} // a lock for the rest, which is held during an upload
+	object   backup.LogBuilder
+	building *ownObject // stands for object
+	oldest   *ownObject // the oldest that object refers to, or nil
+	parts    []string
+	failed   error // of an upload that is not retried
 }
 
 // duty is one partition of a round.
@@ -56,7 +58,10 @@ type polled struct {
 }
 
 func (l *Log) newRound(base time.Time) *round {
-	return &round{Log: l, base: base, began: l.o.Wall(), silent: map[ring.NodeID]bool{}, adding: make(chan struct{}, 1)}
+	return &round{
+		Log: l, base: base, began: l.o.Wall(), silent: map[ring.NodeID]bool{}, adding: make(chan struct{}, 1),
+		building: new(ownObject),
+	}
 }
 
 func (r *round) newDuty(p ring.Partition) *duty {
@@ -211,9 +216,10 @@ func (r *round) confirm(done []*duty, location []byte) {
 func (r *round) add(ctx context.Context, p ring.Partition, read time.Time, keys, states [][]byte) error {
 	r.adding <- struct{}{}
 	defer func() { <-r.adding }()
-	for i, key := range keys {
-		r.object.Add(int(p), read, key, states[i])
+	if r.failed != nil {
+		return r.failed
 	}
+	r.addStates(p, read, keys, states)
 	r.counters.records.Add(uint64(len(keys)))
 	if r.object.Size() < r.o.ObjectBytes {
 		return nil
@@ -238,6 +244,10 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 		var o backup.LogObject
 		b, err := r.o.Bucket(ctx)
 		if err == nil {
+			if h.References, err = r.references(at); err != nil {
+				r.failed = err
+				return err
+			}
 			if r.closing != nil {
 				b = b.Unlimited()
 			}
@@ -245,7 +255,7 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 		}
 		if err == nil {
 			if r.closing == nil {
-				r.written = append(r.written, o)
+				r.noteUploaded(o, h)
 			}
 			r.parts, r.object = append(r.parts, o.Name), backup.LogBuilder{}
 			r.counters.objects.Add(1)

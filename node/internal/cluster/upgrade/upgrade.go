@@ -20,8 +20,10 @@ type Version uint8
 const (
 	// Oldest is the lowest version at which this build runs: that of release 0.7.0.
 	Oldest Version = 6
+	// ValueReferences lets the backup log hold a touched record without its value.
+	ValueReferences Version = 7
 	// Latest is the highest version that this build supports.
-	Latest Version = 6
+	Latest = ValueReferences
 )
 
 const (
