@@ -85,6 +85,9 @@ func holdsAfter(call *message.Call, acc state) uint32 {
 func (r *Replica) put(call *message.Call, acc state, c *commit) {
 	enc, omitted := call.Request.Record, int(acc.holds)-len(call.Key)
 	keeps := call.Touch && acc.ballot == field.TouchedState(&call.Request) && omitted > 0
+	if keeps {
+		r.opts.Touched(call.Hash, call.Key, acc.ballot, c.ballot)
+	}
 	if keeps && (lacksValue(call) || r.takesTouch(call, omitted)) {
 		r.storage.Touch(call.Partition, call.Hash, call.Key, enc[:record.HeadLen(enc)], omitted, c)
 		return
