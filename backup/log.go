@@ -109,9 +109,11 @@ func frameName(object string, i int) string { return object + "#" + strconv.Itoa
 // LogBuilder collects the records of one object. The zero value is empty.
 type LogBuilder struct {
 	frames []LogFrame
-	raw    [][]byte
-	read   time.Time // of the last record
-	size   int
+	// compressed has the frames that are complete, and raw the records of the last one otherwise.
+	compressed   [][]byte
+	raw, scratch []byte
+	read         time.Time // of the last record
+	size         int
 }
 
 // Size is the number of bytes added, before compression.
@@ -124,17 +126,10 @@ func (l *LogBuilder) Add(partition int, read time.Time, key, value []byte) {
 
 // AddRecord is Add for a record that may lack its value, which has omitted bytes.
 func (l *LogBuilder) AddRecord(partition int, r LogRecord, omitted int) {
-	last := len(l.raw) - 1
-	if last < 0 || len(l.raw[last]) >= logFrameSize {
-		var raw []byte
-		if last >= 0 { // most objects of a quiet cluster have one short frame
-			raw = make([]byte, 0, logFrameSize+logFrameSize/16)
-		}
-		l.frames, l.raw = append(l.frames, LogFrame{First: partition, Last: partition}), append(l.raw, raw)
-		l.read = time.Time{}
-		last++
+	if len(l.raw) == 0 {
+		l.frames, l.read = append(l.frames, LogFrame{First: partition, Last: partition}), time.Time{}
 	}
-	raw := l.raw[last]
+	raw := l.raw
 	if !r.Read.Equal(l.read) { // a record without a key holds the time of those that follow it
 		raw = AppendRecord(raw, nil, binary.LittleEndian.AppendUint64(nil, uint64(r.Read.UnixNano())))
 		l.read = r.Read
@@ -143,11 +138,21 @@ func (l *LogBuilder) AddRecord(partition int, r LogRecord, omitted int) {
 		raw = AppendRecord(raw, nil, r.Ref.encode())
 	}
 	raw = AppendRecord(raw, r.Key, r.Value)
-	f := &l.frames[last]
+	f := &l.frames[len(l.frames)-1]
 	f.First, f.Last, f.Records = min(f.First, partition), max(f.Last, partition), f.Records+1
-	f.Raw += int64(len(raw) - len(l.raw[last]) + omitted)
-	l.raw[last] = raw
+	f.Raw += int64(len(raw) - len(l.raw) + omitted)
 	l.size += len(r.Key) + len(r.Value)
+	if l.raw = raw; len(raw) >= logFrameSize {
+		l.endFrame()
+	}
+}
+
+// endFrame compresses the last frame, so that the next one can use its buffer.
+func (l *LogBuilder) endFrame() {
+	if len(l.raw) > 0 {
+		l.scratch = zip.EncodeAll(l.raw, l.scratch[:0])
+		l.compressed, l.raw = append(l.compressed, bytes.Clone(l.scratch)), l.raw[:0]
+	}
 }
 
 // Put uploads the records under a name derived from cluster, node and now. It may be repeated after a failure.
@@ -160,11 +165,10 @@ func (l *LogBuilder) Put(
 }
 
 func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeader) (size int64, err error) {
-	var frames [][]byte
-	for i, raw := range l.raw {
-		wrapped := b.WrapObject(frameName(name, i), raw)
-		l.frames[i].Length = int64(len(wrapped))
-		frames = append(frames, wrapped)
+	l.endFrame()
+	for i, frame := range l.compressed {
+		l.frames[i].Length = int64(b.wrappedLen(len(frame)))
+		size += l.frames[i].Length
 	}
 	if h.Format, h.Frames = logFormatWhole, l.frames; h.Refers() {
 		h.Format = logFormat
@@ -174,8 +178,11 @@ func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeade
 		return 0, err
 	}
 	header = b.WrapObject(name, header)
-	length := binary.LittleEndian.AppendUint32(nil, uint32(len(header)))
-	content := bytes.Join(slices.Insert(frames, 0, length, header), nil)
+	content := make([]byte, 0, 4+int64(len(header))+size)
+	content = append(binary.LittleEndian.AppendUint32(content, uint32(len(header))), header...)
+	for i, frame := range l.compressed {
+		content = b.appendWrapped(content, frameName(name, i), frame)
+	}
 	if err := b.Up.wait(ctx, int64(len(content))); err != nil {
 		return 0, err
 	}

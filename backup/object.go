@@ -5,15 +5,13 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
 // objectMagic starts a wrapped object. The last byte is the version of the envelope.
 var objectMagic = []byte("KaO1")
-
-// maxEnvelope is what a wrapped object has besides its data and the ID of its key.
-const maxEnvelope = 5 + chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead + len(Sum{})
 
 // AppendRecord appends a record in the encoding that frames and wrapped objects share.
 func AppendRecord(dst, key, value []byte) []byte {
@@ -34,20 +32,32 @@ func NextRecord(b []byte) (key, value, rest []byte, ok bool) {
 //
 //	"KaO1" | key ID length 1 | key ID | [nonce 24] | zstd data, encrypted if there is a key | checksum 16
 func (b *Bucket) WrapObject(name string, raw []byte) []byte {
-	id := b.Key.ID()
-	stored := make([]byte, 0, zip.MaxEncodedSize(len(raw))+len(id)+maxEnvelope)
-	stored = append(append(append(stored, objectMagic...), byte(len(id))), id...)
+	return b.appendWrapped(nil, name, zip.EncodeAll(raw, nil))
+}
+
+// wrappedLen returns the length of the object that wraps so many compressed bytes.
+func (b *Bucket) wrappedLen(compressed int) int {
+	n := len(objectMagic) + 1 + len(b.Key.ID()) + compressed + len(Sum{})
+	if b.Key != nil {
+		n += chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
+	}
+	return n
+}
+
+// appendWrapped is WrapObject for data that is already compressed.
+func (b *Bucket) appendWrapped(dst []byte, name string, compressed []byte) []byte {
+	at, id := len(dst), b.Key.ID()
+	dst = slices.Grow(dst, b.wrappedLen(len(compressed)))
+	dst = append(append(append(dst, objectMagic...), byte(len(id))), id...)
 	if b.Key == nil {
-		stored = zip.EncodeAll(raw, stored)
+		dst = append(dst, compressed...)
 	} else {
 		nonce := make([]byte, chacha20poly1305.NonceSizeX)
 		_, _ = rand.Read(nonce) // it never fails
-		stored = append(stored, nonce...)
-		compressed := zip.EncodeAll(raw, stored)[len(stored):] // Seal encrypts it in place
-		stored = b.Key.aead.Seal(stored, nonce, compressed, objectContext(name))
+		dst = b.Key.aead.Seal(append(dst, nonce...), nonce, compressed, objectContext(name))
 	}
-	sum := sumOf(stored)
-	return append(stored, sum[:]...)
+	sum := sumOf(dst[at:])
+	return append(dst, sum[:]...)
 }
 
 // objectContext is never empty, unlike the additional data of a frame, so neither can pass for the other.

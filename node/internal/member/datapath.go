@@ -15,6 +15,7 @@ import (
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/slow"
 	"kai/node/internal/cluster/topology"
+	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/replication/confirmed"
@@ -210,8 +211,8 @@ func (m *Member) wireReplication(d *DataPath) error {
 		Backlogged: m.store.Backlogged, Pace: d.Pace, Clocks: m.Monotonic, Arrivals: o.Arrivals,
 		StickyKeys: int(m.o.Budget.Buffer(1 << 18)), Confirmed: d.confirmed,
 		MayNameValues: m.upgrade.Reached(upgrade.ValueReferences),
-		Peer:  func(id []byte) quorum.Replica { return m.Mesh.Peer(ring.NodeID(id)) },
-		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
+		Peer:          func(id []byte) quorum.Replica { return m.Mesh.Peer(ring.NodeID(id)) },
+		Adopt:         func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
 	}))
 	return d.Replica.LoadPulled(m.store.Meta)
 }

@@ -267,6 +267,8 @@ type stuckCoordinator struct{}
 func (stuckCoordinator) ChosenState([]byte) ([]byte, bool) { return nil, false }
 func (stuckCoordinator) Renew([]byte) bool                 { return false }
 
+func (stuckCoordinator) ChosenHeads(ring.Partition, [][]byte) ([][]byte, []int) { return nil, nil }
+
 func (stuckCoordinator) ChosenStates(_ ring.Partition, keys [][]byte, buffer []byte) ([][]byte, []byte) {
 	time.Sleep(2 * time.Second)
 	return make([][]byte, len(keys)), buffer

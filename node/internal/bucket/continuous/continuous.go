@@ -33,6 +33,7 @@ const (
 // Coordinator reads chosen states. *quorum.Coordinator implements it.
 type Coordinator interface {
 	ChosenStates(p ring.Partition, keys [][]byte, buffer []byte) (states [][]byte, _ []byte)
+	ChosenHeads(p ring.Partition, keys [][]byte) (heads [][]byte, omitted []int)
 	ChosenState(key []byte) (enc []byte, ok bool)
 	Renew(key []byte) bool
 }

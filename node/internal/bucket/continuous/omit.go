@@ -2,6 +2,7 @@ package continuous
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"kai/backup"
@@ -57,6 +58,37 @@ func (r *round) addStates(p ring.Partition, read time.Time, keys, states [][]byt
 			r.o.Uploads.note(key, record.PeekBallot(head), r.building)
 		}
 	}
+}
+
+// addTouched adds the keys whose values need not even be read, and returns the rest of the batch.
+func (r *round) addTouched(b batch) batch {
+	if _, mayOmit := r.referableAfter(); !mayOmit {
+		return b
+	}
+	var keys [][]byte
+	var places []int // in b
+	for i, key := range b.keys {
+		if _, ok := r.o.Uploads.touchedFrom(key, b.ballots[i]); ok {
+			keys, places = append(keys, key), append(places, i)
+		}
+	}
+	if len(keys) == 0 {
+		return b
+	}
+	read := r.o.Wall()
+	heads, omitted := r.o.Coordinator.ChosenHeads(b.duty.p, keys)
+	r.adding <- struct{}{}
+	defer func() { <-r.adding }()
+	after, mayOmit := r.referableAfter()
+	for k, head := range slices.Backward(heads) {
+		i := places[k]
+		usable := mayOmit && r.failed == nil && head != nil && omitted[k] > 0 && recentEnough(head, b.ballots[i])
+		if usable && r.object.Size() < r.o.ObjectBytes && r.addHead(b.duty.p, read, keys[k], head, omitted[k], after) {
+			b.keys, b.ballots = slices.Delete(b.keys, i, i+1), slices.Delete(b.ballots, i, i+1)
+			r.counters.records.Add(1)
+		}
+	}
+	return b
 }
 
 // addHead adds a state without its value of length bytes, and reports false if no object after a time has that value.

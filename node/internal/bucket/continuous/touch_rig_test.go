@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +34,8 @@ type touchedNode struct {
 	known    time.Time
 	imminent bool
 	stall    time.Duration // of each read of the key "slow"
+
+	valueBytes atomic.Int64 // that rounds have read
 }
 
 // playTouches runs a story on a node that has just taken a snapshot.
@@ -81,7 +84,20 @@ func (n *touchedNode) ChosenStates(p ring.Partition, keys [][]byte, buffer []byt
 	if string(keys[0]) == "slow" {
 		time.Sleep(n.stall)
 	}
-	return n.busyNode.ChosenStates(p, keys[:1], buffer)
+	states, buffer := n.busyNode.ChosenStates(p, keys[:1], buffer)
+	n.valueBytes.Add(int64(len(states[0]) - record.HeadLen(states[0])))
+	return states, buffer
+}
+
+func (n *touchedNode) ChosenHeads(_ ring.Partition, keys [][]byte) (heads [][]byte, omitted []int) {
+	for _, key := range keys {
+		if string(key) == "slow" {
+			time.Sleep(n.stall)
+		}
+		enc, _ := n.ChosenState(key)
+		heads, omitted = append(heads, enc[:record.HeadLen(enc)]), append(omitted, len(enc)-record.HeadLen(enc))
+	}
+	return heads, omitted
 }
 
 // randomValue returns bytes that do not compress.

@@ -33,6 +33,9 @@ func TestTouchesUploadTheSameBytesForAnyValue(t *testing.T) {
 				n.touch("k")
 				n.must(n.tryRound())
 			}
+			if read := n.valueBytes.Load(); read != int64(size) {
+				t.Errorf("the rounds have read %d bytes of a value of %d", read, size)
+			}
 			uploaded = append(uploaded, int64(n.log.counters.bytes.Load()-before))
 			return n.checkLatest()
 		})
