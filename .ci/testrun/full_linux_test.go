@@ -63,7 +63,7 @@ func TestShards(t *testing.T) {
 		t.Errorf("an unknown shard must stop everything: %v\n%s", err, out)
 	}
 	const alone = "make bin/testrun\nmake stories SIMULATORS=./node/internal/test/fleet\n" +
-		"make fleet SEED=7 FOR=10m\ntestrun audit fleet\n"
+		"make fleet SEED=7 FOR=5m\ntestrun audit fleet\n"
 	out, err := shell("SEED=7 SHARD=fleet MAKEFLAGS=SHARD=fleet .ci/full fleet >/dev/null && grep -v ^go calls")
 	if err != nil || out != alone {
 		t.Errorf("one shard: got %v and\n%swant\n%s", err, out, alone)
@@ -92,7 +92,7 @@ func TestShards(t *testing.T) {
 		}
 	}
 
-	out, err = shell("SEED=7 FAIL='make fleet SEED=7 FOR=10m' .ci/full --release")
+	out, err = shell("SEED=7 FAIL='make fleet SEED=7 FOR=5m' .ci/full --release")
 	if err == nil {
 		t.Error("a failed step does not fail the script")
 	}
