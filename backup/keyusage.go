@@ -90,7 +90,7 @@ func KeyUsage(ctx context.Context, b *Bucket, progress func(done, of int)) ([]Ke
 	counts := map[string]int{}
 	err = logKeys(ctx, b, progress, func(id, cluster string, at time.Time) {
 		u := use(id, at)
-		if base, ok := originOf[cluster]; ok && !at.Before(logKeptSince(base.Cut)) {
+		if base, ok := originOf[cluster]; ok && !at.Before(base.Cut.Add(-LogOverlap)) {
 			u.Origin = base.Snapshot
 		} else {
 			counts[id]++

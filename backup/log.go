@@ -17,10 +17,9 @@ import (
 //
 //	log/<cluster>/<hour>/<Unix nanoseconds>-<node>    header length 4 | wrapped header | wrapped frames
 const (
-	logDir  = "log/"
-	logHour = "2006010215"
-	// logFormatWhole is the format of an object whose records all have their values, and logFormat that of any other.
-	logFormatWhole, logFormat = 1, 2
+	logDir    = "log/"
+	logHour   = "2006010215"
+	logFormat = 1
 	// logFrameSize is small, so that a reader of a few partitions fetches little else.
 	logFrameSize = 256 << 10
 )
@@ -61,8 +60,6 @@ type LogHeader struct {
 	Closes uint32 `json:"closes,omitempty"`
 	// Unsure is a period, by the log's times, in which those were not the times that the nodes' clocks showed.
 	Unsure Period `json:"unsure,omitzero"`
-	// References must be set if a record lacks its value.
-	References LogReferences `json:"references,omitzero"`
 
 	length int64 // in the object, with its prefix
 }
@@ -73,7 +70,7 @@ type Period struct {
 	To   time.Time `json:"to,omitzero"`
 }
 
-// LogFrame describes records of the partitions from First to Last. Raw includes the values that they lack.
+// LogFrame describes records of the partitions from First to Last.
 type LogFrame struct {
 	First   int   `json:"first"`
 	Last    int   `json:"last"`
@@ -121,28 +118,18 @@ func (l *LogBuilder) Size() int { return l.size }
 
 // Add copies a record that was current at some time after read. Records should come roughly in partition order.
 func (l *LogBuilder) Add(partition int, read time.Time, key, value []byte) {
-	l.AddRecord(partition, LogRecord{Read: read, Key: key, Value: value}, 0)
-}
-
-// AddRecord is Add for a record that may lack its value, which has omitted bytes.
-func (l *LogBuilder) AddRecord(partition int, r LogRecord, omitted int) {
 	if len(l.raw) == 0 {
 		l.frames, l.read = append(l.frames, LogFrame{First: partition, Last: partition}), time.Time{}
 	}
-	raw := l.raw
-	if !r.Read.Equal(l.read) { // a record without a key holds the time of those that follow it
-		raw = AppendRecord(raw, nil, binary.LittleEndian.AppendUint64(nil, uint64(r.Read.UnixNano())))
-		l.read = r.Read
+	if !read.Equal(l.read) { // a record without a key holds the time of those that follow it
+		l.raw = AppendRecord(l.raw, nil, binary.LittleEndian.AppendUint64(nil, uint64(read.UnixNano())))
+		l.read = read
 	}
-	if !r.Whole() { // or the reference of the next one
-		raw = AppendRecord(raw, nil, r.Ref.encode())
-	}
-	raw = AppendRecord(raw, r.Key, r.Value)
+	l.raw = AppendRecord(l.raw, key, value)
 	f := &l.frames[len(l.frames)-1]
 	f.First, f.Last, f.Records = min(f.First, partition), max(f.Last, partition), f.Records+1
-	f.Raw += int64(len(raw) - len(l.raw) + omitted)
-	l.size += len(r.Key) + len(r.Value)
-	if l.raw = raw; len(raw) >= logFrameSize {
+	f.Raw = int64(len(l.raw))
+	if l.size += len(key) + len(value); len(l.raw) >= logFrameSize {
 		l.endFrame()
 	}
 }
@@ -170,9 +157,7 @@ func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeade
 		l.frames[i].Length = int64(b.wrappedLen(len(frame)))
 		size += l.frames[i].Length
 	}
-	if h.Format, h.Frames = logFormatWhole, l.frames; h.Refers() {
-		h.Format = logFormat
-	}
+	h.Format, h.Frames = logFormat, l.frames
 	header, err := json.Marshal(h)
 	if err != nil {
 		return 0, err

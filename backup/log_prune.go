@@ -13,9 +13,6 @@ import (
 // LogOverlap is how far before a snapshot's cut the log is replayed, to allow for clocks that differ.
 const LogOverlap = 30 * time.Second
 
-// logKeptSince returns the time of the oldest object that a reader of the log after a cut may need.
-func logKeptSince(cut time.Time) time.Time { return cut.Add(-LogOverlap - LogReach) }
-
 // LogPruner is the Dependent that prunes the log. It keeps a cluster's log back to its oldest recent snapshot.
 type LogPruner struct{}
 
@@ -120,7 +117,7 @@ func logNeededSince(
 	case o.uses.wholeLogs[cluster], len(own) < o.Keep && cluster != o.Forget && (open || originStays):
 		return time.Time{}, nil // the start of its log extends its origin
 	case len(own) > 0 && (end.Lost || own[0].Snapshot != end.Snapshot): // a final snapshot needs no log
-		since = logKeptSince(own[0].Cut)
+		since = own[0].Cut.Add(-LogOverlap)
 	}
 	// A tail has the cluster's log from its base on, even if the cluster has completed later snapshots.
 	tails := []string{end.Snapshot}
@@ -131,7 +128,7 @@ func logNeededSince(
 	}
 	for _, s := range recent {
 		extends := func(name string) bool { return IsTail(name) && BaseOf(name) == s.Snapshot }
-		if from := logKeptSince(s.Cut); from.Before(since) && slices.ContainsFunc(tails, extends) {
+		if from := s.Cut.Add(-LogOverlap); from.Before(since) && slices.ContainsFunc(tails, extends) {
 			since = from
 		}
 	}

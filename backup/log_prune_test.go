@@ -78,7 +78,7 @@ func TestLogIsPrunedAfterDisksResume(t *testing.T) {
 			l.hour(fmt.Sprint("later", i))
 		}
 		l.prune(PruneOptions{Keep: 2})
-		l.expectLog("c1", 5) // three from the older snapshot's cut on, and two within LogReach of it
+		l.expectLog("c1", 3)
 	})
 }
 

@@ -143,10 +143,11 @@ func (h *LogHeader) valid(size int64) bool {
 		!slices.ContainsFunc(h.Watermarks, func(w Watermark) bool { return slices.ContainsFunc(w.Partitions, outside) })
 }
 
-// ReadLog visits the records of the frames that want selects. The slices are valid during the call. It makes at most
-// one request, and returns the bytes fetched.
+// ReadLog visits the records of the frames that want selects, each with its time from LogBuilder.Add. The slices are
+// valid during the call. It makes at most one request, and returns the bytes fetched.
 func ReadLog(
-	ctx context.Context, b *Bucket, o LogObject, h *LogHeader, want func(LogFrame) bool, visit func(LogRecord) error,
+	ctx context.Context, b *Bucket, o LogObject, h *LogHeader, want func(LogFrame) bool,
+	visit func(read time.Time, key, value []byte) error,
 ) (fetched int64, err error) {
 	var wanted []int
 	offsets := []int64{h.length}
@@ -166,18 +167,15 @@ func ReadLog(
 	fetched = int64(len(content))
 	for _, i := range wanted {
 		rest, err := b.OpenObject(frameName(o.Name, i), content[offsets[i]-start:offsets[i+1]-start])
-		for r := (LogRecord{}); err == nil && len(rest) > 0; {
+		for read := (time.Time{}); err == nil && len(rest) > 0; {
 			key, value, next, ok := NextRecord(rest)
 			switch rest = next; {
-			case ok && len(key) > 0:
-				r.Key, r.Value = key, value
-				err, r.Ref = visit(r), ValueRef{}
-			case ok && len(value) == 8:
-				r.Read = time.Unix(0, int64(binary.LittleEndian.Uint64(value)))
-			case ok && len(value) == valueRefBytes && h.Refers():
-				r.Ref = decodeValueRef(value)
-			default:
+			case !ok || len(key) == 0 && len(value) != 8:
 				err = fmt.Errorf("backup: %s: %w record", frameName(o.Name, i), ErrDamaged)
+			case len(key) == 0:
+				read = time.Unix(0, int64(binary.LittleEndian.Uint64(value)))
+			default:
+				err = visit(read, key, value)
 			}
 		}
 		if err != nil {

@@ -23,10 +23,6 @@ const formatTail = FormatInherited
 // formatCompacted is the version of a tail that has a compacted log.
 const formatCompacted = formatTail + 1
 
-// formatReferring is the version of a tail with records that lack their values. A release that cannot read those thus
-// refuses the tail before it takes a hibernation over.
-const formatReferring = formatCompacted + 1
-
 // Tail lists the objects of the log that bring a snapshot, its base, up to a hibernation or a recovery. Its name
 // stands wherever that of a snapshot does for what a generation ends or begins with. It is written once, and removed
 // with its base:
@@ -51,15 +47,12 @@ type TailLog struct {
 	Era uint32 `json:"era,omitempty"`
 	// Objects are in the order of their times.
 	Objects []TailObject `json:"objects"`
-	// Refers is true if some records lack their values. Objects includes those that have them.
-	Refers bool `json:"refers,omitempty"`
 }
 
 // Compacted reports whether the log replaces those of several generations.
 func (l TailLog) Compacted() bool { return l.Cluster == "" }
 
-// TailObject is an object of the log, of which only the records of some partitions count. One without
-// partitions only holds values for other objects.
+// TailObject is an object of the log, of which only the records of some partitions count.
 type TailObject struct {
 	Name       string `json:"name"`
 	Size       int64  `json:"size"`
@@ -103,9 +96,6 @@ func putTail(ctx context.Context, b *Bucket, name string, t Tail) error {
 	t.Format = formatTail
 	if slices.ContainsFunc(t.Logs, TailLog.Compacted) {
 		t.Format = formatCompacted
-	}
-	if slices.ContainsFunc(t.Logs, func(l TailLog) bool { return l.Refers }) {
-		t.Format = formatReferring
 	}
 	raw, err := json.Marshal(t)
 	if err != nil {
@@ -153,7 +143,7 @@ func OpenTail(ctx context.Context, b *Bucket, name string) (*Tail, error) {
 		return nil, err
 	}
 	var t Tail
-	if err = json.Unmarshal(raw, &t); t.Format > formatReferring {
+	if err = json.Unmarshal(raw, &t); t.Format > formatCompacted {
 		return nil, fmt.Errorf("backup: %s: unsupported format %d: use the version that wrote it, or a later one",
 			key, t.Format)
 	} else if err != nil {

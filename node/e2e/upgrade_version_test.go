@@ -46,7 +46,7 @@ func (c *cluster) restartAll(change func(*rig.Node)) {
 }
 
 // TestHoldClusterVersion upgrades a running cluster of the released build that is held at version 2, has been flushed
-// and has a pending flush. Its first upgraded node ends that hold, and rig.Node.Use sets the lowest that it accepts.
+// and has a pending flush. Its first upgraded node ends the hold.
 func TestHoldClusterVersion(t *testing.T) {
 	released := rig.Released(t)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_DRAIN_TIMEOUT=0s", "KAI_HOLD_CLUSTER_VERSION=2")
@@ -59,7 +59,7 @@ func TestHoldClusterVersion(t *testing.T) {
 	c.flushAllIn(0, 3600)
 
 	c.restartAll(func(n *rig.Node) { n.Use("") })
-	c.awaitVersion(rig.ReleasedVersion, 3)
+	c.awaitVersion(rig.ReleasedVersion, 0)
 	mustHold(t, c.Nodes[0], kept, flushed)
 	c.flushAll(2)
 	c.holdsOnly()

@@ -9,7 +9,6 @@ import (
 	"kai/node/internal/base/ring"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/replication/replica"
 )
@@ -52,7 +51,6 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 		Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		URL: m.cfg.PublicBackupURL(), RequireSnapshot: d.Archiver.RequireSnapshot, RememberedCut: d.newestCut.cut,
 		FlushDue: m.Keys.FlushDue, GiveWay: giveWay,
-		Uploads: d.uploads, MayOmit: m.upgrade.Reached(upgrade.ValueReferences), LatestCut: d.Archiver.LatestCut,
 		Enabled: func() bool { return !m.Seal.Ended() },
 		Get: func(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, bool, error) {
 			if err := d.refuseLost(p); err != nil {

@@ -15,7 +15,6 @@ import (
 	"kai/node/internal/cluster/placement"
 	"kai/node/internal/cluster/slow"
 	"kai/node/internal/cluster/topology"
-	"kai/node/internal/cluster/upgrade"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/replication/confirmed"
@@ -57,7 +56,6 @@ type DataPath struct {
 	Background *load.Background
 	newestCut  *newestCut // nil without continuous backup
 	journal    *continuous.Journal
-	uploads    *continuous.Uploads
 
 	initial   []ring.Configuration // each partition's first configuration
 	confirmed *confirmed.Table
@@ -199,8 +197,7 @@ func (m *Member) wireReplication(d *DataPath) error {
 		o.PurgeAge = d.purgeAge
 	}
 	if d.journal = m.newJournal(d.Founding.Partitions); d.journal != nil {
-		d.uploads = continuous.NewUploads(min(continuous.UploadsBytes, m.background().Uploads))
-		o.Stored, o.Attached, o.Touched = d.journal.Record, d.journal.Interrupt, d.uploads.Touched
+		o.Stored, o.Attached = d.journal.Record, d.journal.Interrupt
 	}
 	d.Replica = replica.New(tuned(m, o))
 	d.Pace = new(pace.Table)
@@ -210,9 +207,8 @@ func (m *Member) wireReplication(d *DataPath) error {
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
 		Backlogged: m.store.Backlogged, Pace: d.Pace, Clocks: m.Monotonic, Arrivals: o.Arrivals,
 		StickyKeys: int(m.o.Budget.Buffer(1 << 18)), Confirmed: d.confirmed,
-		MayNameValues: m.upgrade.Reached(upgrade.ValueReferences),
-		Peer:          func(id []byte) quorum.Replica { return m.Mesh.Peer(ring.NodeID(id)) },
-		Adopt:         func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
+		Peer:  func(id []byte) quorum.Replica { return m.Mesh.Peer(ring.NodeID(id)) },
+		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
 	}))
 	return d.Replica.LoadPulled(m.store.Meta)
 }

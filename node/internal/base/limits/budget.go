@@ -123,22 +123,21 @@ func SpoolBytes(room int64) int64 { return min(room/4, 4<<30) }
 // BackgroundShares are the parts of Budget.Background.
 type BackgroundShares struct {
 	ChangeIndex, Preload int64
-	// The rest is for continuous backup. A round holds up to logObjectCopies times LogObject.
-	Journal, LogObject, Uploads int64
+	// Journal and LogObject are for continuous backup. A round holds up to logObjectCopies times LogObject.
+	Journal, LogObject int64
 }
 
 // logObjectCopies counts the records being read, the object, its encrypted frames and the upload.
 const logObjectCopies = 4
 
-// DivideBackground divides Background. Continuous backup, if it is on, takes nine sixteenths.
+// DivideBackground divides Background. Continuous backup, if it is on, takes half.
 func (b Budget) DivideBackground(continuous bool) BackgroundShares {
 	if !continuous {
 		return BackgroundShares{ChangeIndex: b.Background / 2, Preload: b.Background / 2}
 	}
 	quarter := b.Background / 4
 	return BackgroundShares{
-		ChangeIndex: quarter, Preload: quarter - quarter/4,
-		Journal: quarter, LogObject: quarter / logObjectCopies, Uploads: quarter / 4,
+		ChangeIndex: quarter, Preload: quarter, Journal: quarter, LogObject: quarter / logObjectCopies,
 	}
 }
 

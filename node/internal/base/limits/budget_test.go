@@ -84,11 +84,11 @@ func TestBackgroundIsNotOversubscribed(t *testing.T) {
 	for _, continuous := range []bool{false, true} {
 		b := newBudget(t.TempDir(), MinMemory, DeriveCache)
 		s := b.DivideBackground(continuous)
-		if s.ChangeIndex+s.Preload+s.Journal+logObjectCopies*s.LogObject+s.Uploads > b.Background {
+		if s.ChangeIndex+s.Preload+s.Journal+logObjectCopies*s.LogObject > b.Background {
 			t.Errorf("%+v exceeds %d", s, b.Background)
 		}
 		// Zero would turn a part off, or select its default.
-		if min(s.ChangeIndex, s.Preload) == 0 || continuous && min(s.Journal, s.LogObject, s.Uploads) == 0 {
+		if min(s.ChangeIndex, s.Preload) == 0 || continuous && min(s.Journal, s.LogObject) == 0 {
 			t.Errorf("continuous %v: %+v", continuous, s)
 		}
 	}

@@ -95,7 +95,6 @@ type Archiver struct {
 	inherited       atomic.Pointer[console.Inherited]
 	originCompleted atomic.Pointer[time.Time] // of the initial snapshot, once it was needed
 	gapEnd          atomic.Pointer[time.Time] // see RequireSnapshot
-	cuts            atomic.Pointer[knownCuts]
 
 	mu         sync.Mutex
 	jobs       map[string]*job // by snapshot name, or by one of the names in schedule.go

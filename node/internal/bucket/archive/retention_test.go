@@ -21,12 +21,12 @@ func story(t *testing.T, test func(*rig) error) func() error {
 	}
 }
 
-// backUp writes a log object of a cluster, and two hours later a snapshot, which does not need it.
+// backUp writes a log object of a cluster, and a minute later a snapshot.
 func (r *rig) backUp(cluster, snapshot string) {
 	ctx := r.Context()
 	_, err := new(backup.LogBuilder).Put(ctx, r.bucket, cluster, "n1", time.Now(), backup.LogHeader{Partitions: 1})
 	r.check(err)
-	time.Sleep(2 * time.Hour)
+	time.Sleep(time.Minute)
 	_, err = backup.New(backup.Options{
 		Bucket: r.bucket, Cluster: cluster, Node: "n1", Partitions: testPartitions, Leaves: Leaves,
 		Source: Source{Replica: &r.replica}, Patience: Patience, Look: time.Second,

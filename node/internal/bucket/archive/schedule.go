@@ -108,8 +108,6 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 	}
 	if name := a.due(len(queue)+urgent == 0); name != "" {
 		queue = append(queue, request{name: name})
-	} else {
-		a.noteCuts()
 	}
 	if running[queueJob] == nil && !a.left() {
 		if len(queue) > 0 {

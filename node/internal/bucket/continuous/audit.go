@@ -10,12 +10,11 @@ import (
 	"kai/node/internal/base/ring"
 )
 
-// audit checks, when it is due, that the objects which this node wrote since the newest snapshot, and those that they
-// refer to, are still in the bucket. If one is not, the next round uploads everything that changed since that snapshot.
-// In a large cluster, an audit covers some of the objects, and the next one continues there.
+// audit checks, when it is due, that the objects which this node wrote since the newest snapshot are still in the
+// bucket. If one is not, the next round uploads everything that changed since that snapshot. In a large
+// cluster, an audit covers some of the objects, and the next one continues there.
 func (l *Log) audit(ctx context.Context, base time.Time) error {
-	needed := l.neededSince(base)
-	l.written = slices.DeleteFunc(l.written, func(o backup.LogObject) bool { return o.Time.Before(needed) })
+	l.written = slices.DeleteFunc(l.written, func(o backup.LogObject) bool { return o.Time.Before(base) })
 	l.written = l.written[max(0, len(l.written)-maxAudited):]
 	if len(l.written) == 0 || time.Since(l.audited) < l.o.Heartbeat {
 		return nil
@@ -33,27 +32,12 @@ func (l *Log) audit(ctx context.Context, base time.Time) error {
 		l.auditNext = l.written[(from+checked)%len(l.written)].Name
 		return err
 	}
-	l.written, l.referring = nil, nil
-	l.mu.Lock()
-	l.distrust()
-	l.mu.Unlock()
+	l.written = nil
 	for p := range ring.Partition(l.o.Partitions) {
 		l.lost[p] = true
 	}
 	return fmt.Errorf("%s was deleted or truncated, so the changes since the newest snapshot are uploaded again; "+
 		"check the bucket's lifecycle rules and who can write to it", name)
-}
-
-// neededSince returns the time of this node's oldest object that the log after a cut depends on.
-func (l *Log) neededSince(cut time.Time) time.Time {
-	l.referring = slices.DeleteFunc(l.referring, func(p backup.Period) bool { return p.To.Before(cut) })
-	l.referring = l.referring[max(0, len(l.referring)-maxAudited):]
-	for _, p := range l.referring {
-		if p.From.Before(cut) {
-			cut = p.From
-		}
-	}
-	return cut
 }
 
 const (

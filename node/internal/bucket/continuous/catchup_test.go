@@ -51,8 +51,6 @@ func (n *busyNode) ChosenState(key []byte) ([]byte, bool) {
 	return n.states[string(key)], true
 }
 
-func (*busyNode) ChosenHeads(ring.Partition, [][]byte) ([][]byte, []int) { return nil, nil }
-
 func (n *busyNode) ChosenStates(_ ring.Partition, keys [][]byte, buffer []byte) (states [][]byte, _ []byte) {
 	for _, key := range keys {
 		state, _ := n.ChosenState(key)

@@ -35,38 +35,12 @@ type chain struct {
 // read lists the log from since on, and reads the headers of new objects. A damaged object stays without one. An error
 // of proceed, which is called before each download, ends the read. After any other error, it must not be repeated.
 func (c *chain) read(ctx context.Context, since time.Time, proceed func() error) error {
-	return c.readListed(ctx, proceed, func(ctx context.Context, visit func(backup.LogObject) bool) error {
-		return backup.WalkLog(ctx, c.bucket, c.o.Cluster, since, visit)
-	})
-}
-
-// readReferenced is read for the objects before the tail's start that the known ones refer to.
-func (c *chain) readReferenced(ctx context.Context, proceed func() error) error {
-	return c.readListed(ctx, proceed, func(ctx context.Context, visit func(backup.LogObject) bool) error {
-		return referencedBy(c.all()).walk(ctx, c.bucket, c.o.Cluster, c.start(), visit)
-	})
-}
-
-// start is the time of the oldest round that may enter the tail.
-func (c *chain) start() time.Time { return c.cut.Add(-backup.LogOverlap) }
-
-func (c *chain) all() (all []object) {
-	for _, o := range c.known {
-		all = append(all, *o)
-	}
-	return all
-}
-
-// readListed is read for the objects that walk visits.
-func (c *chain) readListed(
-	ctx context.Context, proceed func() error, walk func(context.Context, func(backup.LogObject) bool) error,
-) error {
 	limit := chainBytes / (chainLinkBytes + c.o.Partitions/8)
 	pace := rate.NewLimiter(headersPerSecond, headerDownloads)
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(cmp.Or(c.downloads, headerDownloads))
 	var stopped error
-	err := walk(ctx, func(listed backup.LogObject) bool {
+	err := backup.WalkLog(ctx, c.bucket, c.o.Cluster, since, func(listed backup.LogObject) bool {
 		if c.known[listed.Name] != nil {
 			return true
 		}
@@ -136,10 +110,7 @@ func (c *chain) closed() []bool {
 // objects follows each partition's watermarks back from its closing round, and fails unless they reach the snapshot.
 // It returns only the rounds on that path: one before a gap may hold a state that is older than the snapshot's.
 func (c *chain) objects() ([]backup.TailObject, error) {
-	lacking := incomplete(c.all())
-	unusable := func(o *object) bool { return lacking[o.Name] || o.Time.Before(c.start()) }
-	steps := slices.DeleteFunc(c.steps(), func(s step) bool { return slices.ContainsFunc(s.objects, unusable) })
-	reached := make([]time.Time, c.o.Partitions)
+	steps, reached := c.steps(), make([]time.Time, c.o.Partitions)
 	for _, s := range steps {
 		if !s.closes {
 			continue

@@ -191,16 +191,13 @@ func (k *closer) upload(ctx context.Context, cut time.Time, want func(int) bool)
 // that are still open.
 func (k *closer) prove(ctx context.Context, stepIn time.Time) error {
 	c := &chain{Log: k.Log, bucket: k.bucket, cut: k.base.Cut, number: k.Number, known: map[string]*object{}}
-	first := c.start()
+	first := c.cut.Add(-backup.LogOverlap)
 	// Closing rounds that the first listing misses have recent names. If an older object arrives late, the proof fails.
 	recent := later(first, k.o.Wall().Add(-backup.LogOverlap))
 	if err := c.read(ctx, first, k.claim); err != nil {
 		return err
 	}
 	if err := k.awaitOthers(ctx, c, recent, stepIn); err != nil {
-		return err
-	}
-	if err := c.readReferenced(ctx, k.claim); err != nil {
 		return err
 	}
 	name, err := k.putTail(ctx, c)
@@ -266,8 +263,7 @@ func (k *closer) putTail(ctx context.Context, c *chain) (name string, err error)
 		t.Logs = k.earlier.Logs
 	}
 	if len(objects) > 0 || k.era != 0 {
-		own := backup.TailLog{Cluster: k.o.Cluster, Era: k.era, Objects: objects}
-		t.Logs = append(t.Logs, withReferenced(own, c.all()))
+		t.Logs = append(t.Logs, backup.TailLog{Cluster: k.o.Cluster, Era: k.era, Objects: objects})
 	}
 	if k.pending.Delay > 0 {
 		t.Flush = string(k.pending.Encode())

@@ -209,8 +209,8 @@ func (c *stoppedCluster) logged() (partitions []int) {
 	ctx := c.t.Context()
 	p, err := Open(ctx, c.bucket, Target{Base: &backup.Manifest{Begin: backup.Begin{Cluster: "c"}}, Cluster: "c"}, nil)
 	for i := 0; err == nil && i < len(p.objects); i++ {
-		err = p.readAll(ctx, p.objects[i], func(r backup.LogRecord) error {
-			partitions = append(partitions, int(ring.PartitionOf(ring.Hash(r.Key), 2)))
+		err = p.readAll(ctx, p.objects[i], func(key, _ []byte) error {
+			partitions = append(partitions, int(ring.PartitionOf(ring.Hash(key), 2)))
 			return nil
 		})
 	}
@@ -266,8 +266,6 @@ type stuckCoordinator struct{}
 
 func (stuckCoordinator) ChosenState([]byte) ([]byte, bool) { return nil, false }
 func (stuckCoordinator) Renew([]byte) bool                 { return false }
-
-func (stuckCoordinator) ChosenHeads(ring.Partition, [][]byte) ([][]byte, []int) { return nil, nil }
 
 func (stuckCoordinator) ChosenStates(_ ring.Partition, keys [][]byte, buffer []byte) ([][]byte, []byte) {
 	time.Sleep(2 * time.Second)

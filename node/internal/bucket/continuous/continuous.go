@@ -33,7 +33,6 @@ const (
 // Coordinator reads chosen states. *quorum.Coordinator implements it.
 type Coordinator interface {
 	ChosenStates(p ring.Partition, keys [][]byte, buffer []byte) (states [][]byte, _ []byte)
-	ChosenHeads(p ring.Partition, keys [][]byte) (heads [][]byte, omitted []int)
 	ChosenState(key []byte) (enc []byte, ok bool)
 	Renew(key []byte) bool
 }
@@ -87,11 +86,6 @@ type Options struct {
 	FlushDue func() time.Time
 	// GiveWay paces the scans of a catch-up. It waits until so many bytes of work are due, or ctx ends.
 	GiveWay func(ctx context.Context, bytes int)
-	// Uploads lets rounds leave out the values of touched records, while MayOmit reports that all nodes can read the
-	// result. LatestCut is archive.Archiver.LatestCut. Set all three or none.
-	Uploads   *Uploads
-	MayOmit   func() bool
-	LatestCut func() (cut time.Time, imminent bool)
 	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
 	// number of concurrent reads, so that their values take about as much memory.
 	ObjectBytes, MaxValueBytes int
@@ -123,7 +117,6 @@ type Log struct {
 	problem    string    // of the last round
 	gap        string    // the problem of the last verification
 	objectTime time.Time // of the last object
-	distrusted time.Time // no record may refer to an object up to this time
 	doubt      doubt
 	prover     prover
 
@@ -136,9 +129,7 @@ type Log struct {
 	// Only the holder of stepping, or one of its rounds under that round's lock, uses the rest.
 	stepping      *semaphore.Weighted
 	uploaded      time.Time          // when the last watermarks were uploaded
-	written       []backup.LogObject // those that the newest snapshot needs
-	referring     []backup.Period    // for each of them that refers to others, from the oldest of those to itself
-	uploads       int                // objects of ordinary rounds and scans
+	written       []backup.LogObject // since the newest snapshot
 	audited       time.Time
 	auditNext     string // the name of one of written
 	originChecked bool

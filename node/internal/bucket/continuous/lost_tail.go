@@ -64,7 +64,7 @@ func (p *Point) makeTail(ctx context.Context, w *settling) (*backup.Tail, error)
 		t.Logs = slices.Clone(p.tail.Logs)
 	}
 	if len(own.Objects) > 0 || own.Era != 0 {
-		t.Logs = append(t.Logs, withReferenced(own, slices.Concat(p.earlier, p.objects)))
+		t.Logs = append(t.Logs, own)
 	}
 	return t, nil
 }
@@ -105,7 +105,7 @@ func (p *Point) connectedRounds() map[string]backup.Bitmap {
 	readable, partitions := map[string]bool{}, 0
 	var ends []object
 	for _, o := range p.objects {
-		if readable[o.Name] = p.usable(o); p.usable(o) && len(o.watermarks) > 0 {
+		if readable[o.Name] = o.header != nil; o.header != nil && len(o.watermarks) > 0 {
 			ends, partitions = append(ends, o), max(partitions, o.header.Partitions)
 		}
 	}
@@ -149,7 +149,7 @@ func (p *Point) settle(
 	}
 	log, partitions := &source.Log{Since: p.start()}, loose[0].header.Partitions
 	for _, o := range loose {
-		log.Objects = append(log.Objects, p.forReader(o))
+		log.Objects = append(log.Objects, source.Object{LogObject: o.LogObject, Header: o.header})
 	}
 	w.partitions, w.named = partitions, p.objects[len(p.objects)-1].Time
 	if p.Base.Cluster == p.Cluster {
@@ -174,11 +174,11 @@ func (p *Point) epochsAfterBase(ctx context.Context, rounds []listedObject) ([]u
 	epochs := make([]uint32, p.Base.Partitions)
 	var mu sync.Mutex
 	err := each(ctx, len(recent), nil, func(ctx context.Context, i int) error {
-		return p.readAll(ctx, recent[i].object, func(r backup.LogRecord) error {
-			if b := record.PeekBallot(r.Value); b.Stamp.Time().After(p.afterBase()) {
+		return p.readAll(ctx, recent[i].object, func(key, enc []byte) error {
+			if b := record.PeekBallot(enc); b.Stamp.Time().After(p.afterBase()) {
 				mu.Lock()
 				defer mu.Unlock()
-				epochs[p.partitionOf(r.Key)] = max(epochs[p.partitionOf(r.Key)], b.Epoch)
+				epochs[p.partitionOf(key)] = max(epochs[p.partitionOf(key)], b.Epoch)
 			}
 			return nil
 		})

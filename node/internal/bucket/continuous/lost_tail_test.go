@@ -1,7 +1,6 @@
 package continuous
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -34,40 +33,6 @@ func (h *history) logLoose(when int, node string, read func(state) int, states .
 	return o.Name
 }
 
-// partWriter writes the parts of one node's rounds. With omits, it refers to the values that it has uploaded before.
-type partWriter struct {
-	*history
-	omits    bool
-	times    []time.Time
-	uploaded map[[2]string]backup.ValueRef // by key and value
-}
-
-func (w *partWriter) log(read int, states ...state) string {
-	var object backup.LogBuilder
-	header, now := backup.LogHeader{Partitions: w.partitions}, at(read).Add(time.Duration(len(w.times)))
-	for _, s := range states {
-		it := s.item()
-		r := backup.LogRecord{Read: at(read), Key: it.Key, Value: it.Value}
-		if ref, ok := w.uploaded[[2]string{s.key, s.value}]; ok && w.omits && s.value != "" {
-			r.Value, r.Ref = it.Value[:record.HeadLen(it.Value)], ref
-			i := slices.IndexFunc(w.times, func(t time.Time) bool { return t.UnixNano() == ref.Object })
-			if back := len(w.times) - i; back > header.References.Objects {
-				header.References = backup.LogReferences{Since: w.times[i], Objects: back}
-			}
-		} else {
-			ref = backup.ValueRef{Object: now.UnixNano(), Ballot: record.PeekBallot(it.Value)}
-			w.uploaded[[2]string{s.key, s.value}] = ref
-		}
-		object.AddRecord(int(ring.PartitionOf(ring.Hash(it.Key), w.partitions)), r, len(it.Value)-len(r.Value))
-	}
-	o, err := object.Put(w.t.Context(), w.bucket, "c", "slow", now, header)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.times = append(w.times, now)
-	return o.Name
-}
-
 // snapshot stores the states as the base, which is complete at a time.
 func (h *history) snapshot(completed int) *backup.Manifest {
 	m := h.fold("base", Target{Base: &backup.Manifest{Begin: h.base}, Cluster: h.base.Cluster, ReadBase: h.readBase})
@@ -75,12 +40,10 @@ func (h *history) snapshot(completed int) *backup.Manifest {
 	return m
 }
 
-// lostCluster builds a random history: writes and touches with a move in between, a snapshot that takes a while, a log
-// that ends at any time, and a survivor with stale states and proposals of the old epoch.
-func lostCluster(t *testing.T, seed uint64, omits bool) (*history, *backup.Manifest) {
+// lostCluster builds a random history: writes with a move in between, a snapshot that takes a while, a log that ends at
+// any time, and a survivor with stale states and proposals of the old epoch.
+func lostCluster(t *testing.T, seed uint64) (*history, *backup.Manifest) {
 	r, h := rand.New(rand.NewPCG(seed, 1)), newHistory(t)
-	parts := partWriter{history: h, omits: omits, uploaded: map[[2]string]backup.ValueRef{}}
-	current := map[string]string{}
 	completed, moved, end := r.IntN(40), r.IntN(60)-50, 5*r.IntN(30)-10
 	var writes []state
 	for when := -60; when < 150; when++ {
@@ -92,10 +55,6 @@ func lostCluster(t *testing.T, seed uint64, omits bool) (*history, *backup.Manif
 		if r.IntN(5) > 0 {
 			s.value = fmt.Sprint("value", when)
 		}
-		if when%2 == 0 && current[s.key] != "" { // a touch
-			s.value = current[s.key]
-		}
-		current[s.key] = s.value
 		if when > moved {
 			s.epoch = 2
 		}
@@ -121,7 +80,8 @@ func lostCluster(t *testing.T, seed uint64, omits bool) (*history, *backup.Manif
 	for to, polled, gap := -40, -45, -5*r.IntN(8); to <= end; to += 5 {
 		read := max(polled, to+r.IntN(2)*r.IntN(12))
 		if states := slices.Collect(maps.Values(newest(polled, read))); to != gap || read > 0 {
-			h.log(to-5, to, []string{parts.log(read, states...)})
+			part := h.logLoose(read, fmt.Sprint("slow", to), func(state) int { return read }, states...)
+			h.log(to-5, to, []string{part})
 		}
 		polled = read
 	}
@@ -134,19 +94,6 @@ func lostCluster(t *testing.T, seed uint64, omits bool) (*history, *backup.Manif
 	return h, base
 }
 
-// versions is values, but also tells a touch from the state before it.
-func versions(got map[string]string) backup.Sink {
-	return func(ctx context.Context, partition int, items []backup.Item) error {
-		err := values(got)(ctx, partition, items)
-		for _, it := range items {
-			if got[string(it.Key)] != "" {
-				got[string(it.Key)] += fmt.Sprint("@", record.PeekVersion(it.Value))
-			}
-		}
-		return err
-	}
-}
-
 // compareTail fails unless the tail of a point reads like the point.
 func compareTail(h *history, base *backup.Manifest, memory int64) (*backup.Tail, error) {
 	ctx := h.t.Context()
@@ -155,7 +102,7 @@ func compareTail(h *history, base *backup.Manifest, memory int64) (*backup.Tail,
 		return nil, err
 	}
 	want, got := map[string]string{}, map[string]string{}
-	if _, err := p.Read(ctx, everyPartition, false, versions(want)); err != nil {
+	if _, err := p.Read(ctx, everyPartition, false, values(want)); err != nil {
 		return nil, err
 	}
 	tail, err := p.Tail(ctx, "seal")
@@ -168,7 +115,7 @@ func compareTail(h *history, base *backup.Manifest, memory int64) (*backup.Tail,
 	}
 	reader, _, err := source.Open(ctx, h.bucket, name)
 	if err == nil {
-		_, err = reader.Read(ctx, everyPartition, false, versions(got))
+		_, err = reader.Read(ctx, everyPartition, false, values(got))
 	}
 	for _, all := range []map[string]string{got, want} { // a tail has tombstones for the values that were flushed
 		maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
@@ -179,40 +126,9 @@ func compareTail(h *history, base *backup.Manifest, memory int64) (*backup.Tail,
 	return tail, errors.Join(err, backup.CheckResumable(ctx, h.bucket, name))
 }
 
-func TestOmittedValuesDoNotChangeAPoint(t *testing.T) {
-	reachesBack := false
-	for seed := range uint64(20) {
-		var read [2]map[string]string
-		for i := range read {
-			h, base := lostCluster(t, seed, i == 1)
-			target := Target{Base: base, Cluster: "c", MemoryBytes: int64(seed%2) << 12}
-			if seed%3 == 0 {
-				target.Time = base.Completed.Add(time.Duration(seed) * time.Second)
-			}
-			p, err := Open(t.Context(), h.bucket, target, nil)
-			if read[i] = map[string]string{}; err == nil {
-				_, err = p.Read(t.Context(), everyPartition, false, versions(read[i]))
-			}
-			if err != nil {
-				t.Fatalf("seed %d: %v", seed, err)
-			}
-			if slices.ContainsFunc(p.objects, func(o object) bool { return !p.usable(o) }) {
-				t.Errorf("seed %d: an object seems to lack a value", seed)
-			}
-			reachesBack = reachesBack || len(p.earlier) > 0
-		}
-		if !maps.Equal(read[0], read[1]) {
-			t.Errorf("seed %d: %v instead of %v", seed, read[1], read[0])
-		}
-	}
-	if !reachesBack {
-		t.Error("no history refers to a value from before its snapshot's log")
-	}
-}
-
 func compareRandomTails(t *testing.T) error {
 	for seed := range uint64(60) {
-		h, base := lostCluster(t, seed, true)
+		h, base := lostCluster(t, seed)
 		for _, memory := range []int64{0, 4 << 10} { // the second try finds the objects of the first
 			if _, err := compareTail(h, base, memory); err != nil {
 				return fmt.Errorf("seed %d: %w", seed, err)

@@ -58,8 +58,6 @@ type Point struct {
 	indexed    bool            // ReadBase yields the records of Base as they are stored
 	bucket     *backup.Bucket
 	objects    []object
-	earlier    []object        // from before the point's start; they only hold values for objects
-	lacking    map[string]bool // see incomplete
 	// origin names what Cluster has started from, if that is Base or a tail of it. tail is nil unless it is a tail.
 	origin string
 	tail   *source.Tail
@@ -140,21 +138,9 @@ func (p *Point) readHeaders(ctx context.Context, listed []backup.LogObject, prog
 	for _, o := range listed {
 		p.objects = append(p.objects, object{LogObject: o})
 	}
-	err := p.check(ctx, p.objects[known:], progress, func(ctx context.Context, o *object) error {
+	return p.check(ctx, p.objects[known:], progress, func(ctx context.Context, o *object) error {
 		return o.readHeader(ctx, p.bucket)
 	})
-	if err != nil {
-		return err
-	}
-	return p.readReferenced(ctx, p.objects[known:])
-}
-
-// usable reports whether all of an object's records can be read, with their values.
-func (p *Point) usable(o object) bool { return o.header != nil && !p.lacking[o.Name] }
-
-// forReader describes an object whose header is readable.
-func (p *Point) forReader(o object) source.Object {
-	return source.Object{LogObject: o.LogObject, Header: o.header, Incomplete: p.lacking[o.Name]}
 }
 
 // check calls read for each object. An object that turns out to be damaged becomes unreadable and is added to Faults.
@@ -178,11 +164,12 @@ func (p *Point) check(
 }
 
 // readAll visits every record of an object, unless its header is unreadable.
-func (p *Point) readAll(ctx context.Context, o object, visit func(backup.LogRecord) error) error {
+func (p *Point) readAll(ctx context.Context, o object, visit func(key, enc []byte) error) error {
 	if o.header == nil {
 		return nil
 	}
-	_, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, func(backup.LogFrame) bool { return true }, visit)
+	_, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, func(backup.LogFrame) bool { return true },
+		func(_ time.Time, key, enc []byte) error { return visit(key, enc) })
 	return err
 }
 
@@ -209,14 +196,14 @@ type link struct {
 func (p *Point) links() (all []link, partitions int, broken time.Time) {
 	readable := map[string]bool{}
 	for _, o := range p.objects {
-		readable[o.Name] = p.usable(o)
+		readable[o.Name] = o.header != nil
 	}
 	absent := func(name string) bool {
 		part, _ := backup.ParseLogName(name)
 		return !readable[name] && !part.Time.Before(p.start())
 	}
 	for _, o := range p.objects {
-		if !p.usable(o) || slices.ContainsFunc(o.header.Parts, absent) {
+		if o.header == nil || slices.ContainsFunc(o.header.Parts, absent) {
 			broken = o.Time
 			continue
 		}
@@ -231,7 +218,6 @@ func (p *Point) links() (all []link, partitions int, broken time.Time) {
 
 // follow chains the watermarks of each partition from the base's cut on, and sets Complete, End and Gap.
 func (p *Point) follow() {
-	p.lacking = incomplete(slices.Concat(p.earlier, p.objects))
 	links, partitions, broken := p.links()
 	end := slices.Repeat([]time.Time{p.Base.Cut}, max(1, partitions))
 	complete := slices.Clone(end)
@@ -298,13 +284,9 @@ func (p *Point) Size() (objects int, records int64) {
 // Verify reads every record of the log objects and adds the damaged objects to Faults. Damage in the tail that the
 // cluster has started from is an error.
 func (p *Point) Verify(ctx context.Context, progress Progress) error {
-	read := func(ctx context.Context, o *object) error {
-		return p.readAll(ctx, *o, func(r backup.LogRecord) error { return source.CheckRecord(o.Name, r) })
-	}
-	err := p.check(ctx, p.objects, progress, read)
-	if err == nil {
-		err = p.check(ctx, p.earlier, nil, read)
-	}
+	err := p.check(ctx, p.objects, progress, func(ctx context.Context, o *object) error {
+		return p.readAll(ctx, *o, func(key, enc []byte) error { return source.CheckRecord(o.Name, key, enc) })
+	})
 	if p.follow(); err != nil {
 		return err
 	}

@@ -99,10 +99,9 @@ func (p *Point) loggedEra(ctx context.Context, since time.Time) (uint32, error) 
 		if o.Time.Before(since.Add(-p.Overlap)) {
 			return nil
 		}
-		err := p.readAll(ctx, o, func(r backup.LogRecord) error {
-			era := record.PeekEra(r.Value)
-			if era > eras[i] && source.CheckRecord(o.Name, r) == nil && p.before(source.WrittenAt(r.Value)) {
-				eras[i] = era
+		err := p.readAll(ctx, o, func(key, enc []byte) error {
+			if record.PeekEra(enc) > eras[i] && record.Check(key, enc) == nil && p.before(source.WrittenAt(enc)) {
+				eras[i] = record.PeekEra(enc)
 			}
 			return nil
 		})
@@ -137,7 +136,7 @@ func (p *Point) merge(
 	log := &source.Log{Since: p.start(), Until: p.Time, Inherits: p.inherits, KeepEra: keepEra}
 	for _, o := range p.objects {
 		if o.header != nil { // the others are in Faults
-			log.Objects = append(log.Objects, p.forReader(o))
+			log.Objects = append(log.Objects, source.Object{LogObject: o.LogObject, Header: o.header})
 		}
 	}
 	r := source.Reader{

@@ -47,7 +47,7 @@ func TestRemainsHoldTheRecentRecordsOfHeldPartitions(t *testing.T) {
 			t.Fatalf("%+v, %v", h, err)
 		}
 		if _, err := backup.ReadLog(t.Context(), b, o, h, func(backup.LogFrame) bool { return true },
-			func(r backup.LogRecord) error { keys = append(keys, string(r.Key)); return nil }); err != nil {
+			func(_ time.Time, key, _ []byte) error { keys = append(keys, string(key)); return nil }); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -77,7 +77,6 @@ func (r *round) read(ctx context.Context, b batch, buffer *[]byte) bool {
 	if r.closing != nil {
 		return r.readSuspended(ctx, b)
 	}
-	b = r.addTouched(b)
 	for len(b.keys) > 0 {
 		read := r.o.Wall()
 		var states [][]byte

@@ -31,12 +31,10 @@ type round struct {
 	last    bool                 // it follows a final snapshot, so it uploads even if nothing has changed
 	pending int                  // bytes of the keys that wait to be read
 
-	adding   chan struct{} // a lock for the rest, which is held during an upload
-	object   backup.LogBuilder
-	building *ownObject // stands for object
-	oldest   *ownObject // the oldest that object refers to, or nil
-	parts    []string
-	failed   error // of an upload that is not retried
+	adding chan struct{} // a lock for the rest, which is held during an upload
+	object backup.LogBuilder
+	parts  []string
+	failed error // the last upload of a closing round
 }
 
 // duty is one partition of a round.
@@ -58,10 +56,7 @@ type polled struct {
 }
 
 func (l *Log) newRound(base time.Time) *round {
-	return &round{
-		Log: l, base: base, began: l.o.Wall(), silent: map[ring.NodeID]bool{}, adding: make(chan struct{}, 1),
-		building: new(ownObject),
-	}
+	return &round{Log: l, base: base, began: l.o.Wall(), silent: map[ring.NodeID]bool{}, adding: make(chan struct{}, 1)}
 }
 
 func (r *round) newDuty(p ring.Partition) *duty {
@@ -216,10 +211,9 @@ func (r *round) confirm(done []*duty, location []byte) {
 func (r *round) add(ctx context.Context, p ring.Partition, read time.Time, keys, states [][]byte) error {
 	r.adding <- struct{}{}
 	defer func() { <-r.adding }()
-	if r.failed != nil {
-		return r.failed
+	for i, key := range keys {
+		r.object.Add(int(p), read, key, states[i])
 	}
-	r.addStates(p, read, keys, states)
 	r.counters.records.Add(uint64(len(keys)))
 	if r.object.Size() < r.o.ObjectBytes {
 		return nil
@@ -244,10 +238,6 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 		var o backup.LogObject
 		b, err := r.o.Bucket(ctx)
 		if err == nil {
-			if h.References, err = r.references(at); err != nil {
-				r.failed = err
-				return err
-			}
 			if r.closing != nil {
 				b = b.Unlimited()
 			}
@@ -255,7 +245,7 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 		}
 		if err == nil {
 			if r.closing == nil {
-				r.noteUploaded(o, h)
+				r.written = append(r.written, o)
 			}
 			r.parts, r.object = append(r.parts, o.Name), backup.LogBuilder{}
 			r.counters.objects.Add(1)

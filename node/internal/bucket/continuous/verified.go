@@ -92,11 +92,9 @@ func (l *Log) abandonSample(base time.Time) {
 	}
 }
 
-// followHandle wraps the opener of a Log. A new handle may lead to another directory, so it makes a sample due. Like a
-// new key, it also ends the references to earlier objects.
+// followHandle wraps the opener of a Log. A new handle may lead to another directory, so it makes a sample due.
 func (l *Log) followHandle(open func(context.Context) (*backup.Bucket, error)) {
 	var last *blob.Bucket
-	var lastKey string
 	l.o.Bucket = func(ctx context.Context) (*backup.Bucket, error) {
 		b, err := open(ctx)
 		if err != nil {
@@ -107,10 +105,7 @@ func (l *Log) followHandle(open func(context.Context) (*backup.Bucket, error)) {
 		if last != nil && last != b.Bucket {
 			l.nextSample = time.Time{}
 		}
-		if last != nil && (last != b.Bucket || lastKey != b.Key.ID()) {
-			l.distrust()
-		}
-		last, lastKey = b.Bucket, b.Key.ID()
+		last = b.Bucket
 		return b, nil
 	}
 }

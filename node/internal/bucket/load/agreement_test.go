@@ -33,7 +33,7 @@ func TestResumesAndRebuildsAgreeWithTheReader(t *testing.T) {
 	for _, feature := range []string{
 		"layers", "a tail", "a flush in a tail", "an inherited flush", "a compacted tail", "another partition count",
 		"a lazy load", "a lazy load with a tail", "an eager load", "a load without base files", "a withheld load",
-		"an inherited register", "an omitted value", "a rebuild with an omitted value",
+		"an inherited register",
 	} {
 		if ran == histories && !covered[feature] {
 			t.Errorf("no history has %s", feature)

@@ -129,8 +129,6 @@ type history struct {
 	basePacks []string
 	// origin names what the last generation starts from.
 	origin string
-	// uploaded has the values in the log, by generation, key and value.
-	uploaded map[[3]string]backup.ValueRef
 	// covers names the features that the history has.
 	covers map[string]bool
 }
@@ -139,13 +137,11 @@ func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{
 		t: t, random: rand.New(rand.NewPCG(seed, 0)), bucket: &backup.Bucket{Bucket: memblob.OpenBucket(nil)},
 		epoch: 1, clock: time.Unix(1760000000, 0), origin: "s", covers: map[string]bool{},
-		uploaded: map[[3]string]backup.ValueRef{},
 	}
 	h.generation = &generation{id: "0", partitions: 1 << h.random.IntN(3), records: map[string]record.Record{}}
-	h.upload(h.run(200), time.Now().Add(-2*backup.LogOverlap)) // only touches lead a reader to this object
+	h.run(200)
 	h.snapshot(t, h.bucket, "older", "")
 	h.upload(h.run(30), time.Now())
-	h.covers["a rebuild with an omitted value"], h.covers["an omitted value"] = h.covers["an omitted value"], false
 
 	var logs []backup.TailLog
 	generations := []int{0, 1, 2, 4, 7}[seed%5]
@@ -226,26 +222,16 @@ func (h *history) flush() {
 	}
 }
 
-// upload stores a log object with the current states of some keys. It omits the values that earlier objects have.
+// upload stores a log object with the current states of some keys.
 func (h *history) upload(keys []string, at time.Time) backup.TailObject {
 	var object backup.LogBuilder
 	var partitions backup.Bitmap
-	header := backup.LogHeader{Partitions: h.partitions}
 	for _, key := range keys {
 		r := h.records[key]
-		enc, value := record.Append(nil, []byte(key), &r), [3]string{h.id, key, string(r.Value)}
-		logged := backup.LogRecord{Read: at, Key: []byte(key), Value: enc}
-		if ref, ok := h.uploaded[value]; ok && r.Kind == record.Value && ref.Object != at.UnixNano() {
-			logged.Value, logged.Ref = enc[:record.HeadLen(enc)], ref
-			header.References.Objects = 1 // only the format matters to these readers
-			h.covers["an omitted value"] = true
-		} else {
-			h.uploaded[value] = backup.ValueRef{Object: at.UnixNano(), Ballot: r.Ballot}
-		}
-		object.AddRecord(h.partitionOf(key), logged, len(enc)-len(logged.Value))
+		object.Add(h.partitionOf(key), at, []byte(key), record.Append(nil, []byte(key), &r))
 		partitions.Add(h.partitionOf(key))
 	}
-	o, err := object.Put(h.t.Context(), h.bucket, h.id, "a", at, header)
+	o, err := object.Put(h.t.Context(), h.bucket, h.id, "a", at, backup.LogHeader{Partitions: h.partitions})
 	check(h.t, err)
 	return backup.TailObject{Name: o.Name, Size: o.Size, Records: int64(len(keys)), Partitions: partitions}
 }

@@ -34,8 +34,6 @@ type object struct {
 	Object
 	log     int           // its index in the tail's logs, or their number for an object of Reader.Log
 	counted backup.Bitmap // the partitions that count, for an object of the tail
-	// referenced marks an object that is read only for values. Its damage matters only if a key then lacks one.
-	referenced bool
 }
 
 // state is the newest logged state of a key.
@@ -48,25 +46,22 @@ type state struct {
 type pass struct {
 	newest         map[int]map[string]state
 	class, classes uint64
-	touches        map[valueID]touch // the states that have yet to get their values
 }
 
 func (p pass) has(key []byte) bool { return p.classes == 1 || ring.Hash(key)%p.classes == p.class }
 
 func (m *merge) inTail(o *object) bool { return o.log < len(m.Tail.logs()) }
 
-// each calls read for the objects, several at a time.
-func (m *merge) each(ctx context.Context, objects []object, read func(context.Context, *object) error) error {
+// each calls read for all objects, several at a time.
+func (m *merge) each(ctx context.Context, read func(context.Context, *object) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(downloads)
-	for i := range objects {
+	for i := range m.objects {
 		group.Go(func() error {
-			o := &objects[i]
+			o := &m.objects[i]
 			err := read(ctx, o)
 			sealed := errors.Is(err, backup.ErrKey) || errors.Is(err, backup.ErrUnauthenticated)
 			switch {
-			case o.referenced && backup.IsDamage(err):
-				return nil
 			case m.inTail(o) && backup.IsDamage(err):
 				return &DamagedTail{err}
 			case !m.inTail(o) && m.partial && (backup.IsDamage(err) || sealed):
@@ -92,14 +87,11 @@ func (m *merge) addFaults(faults ...backup.Fault) {
 }
 
 // readHeaders sets m.objects to the objects of all logs that are readable.
-func (m *merge) readHeaders(ctx context.Context) (err error) {
+func (m *merge) readHeaders(ctx context.Context) error {
 	for i, l := range m.Tail.logs() {
 		for _, o := range l.Objects {
-			if len(o.Partitions) > 0 {
-				listed, _ := backup.ParseLogName(o.Name) // a compacted object has another name, and no references
-				listed.Size = o.Size
-				m.objects = append(m.objects, object{Object: Object{LogObject: listed}, log: i, counted: o.Partitions})
-			}
+			listed := backup.LogObject{Name: o.Name, Size: o.Size}
+			m.objects = append(m.objects, object{Object{LogObject: listed}, i, o.Partitions})
 		}
 	}
 	if m.Log != nil {
@@ -107,18 +99,9 @@ func (m *merge) readHeaders(ctx context.Context) (err error) {
 			m.objects = append(m.objects, object{Object: o, log: len(m.Tail.logs())})
 		}
 	}
-	m.objects, err = m.open(ctx, m.objects)
-	return err
-}
-
-// open reads the headers that the objects lack, and returns the objects that are readable.
-func (m *merge) open(ctx context.Context, objects []object) ([]object, error) {
-	err := m.each(ctx, objects, func(ctx context.Context, o *object) (err error) {
-		if o.referenced {
-			o.LogObject, err = backup.StatLog(ctx, m.Bucket, o.Name)
-		}
-		if o.Header != nil || err != nil {
-			return err
+	err := m.each(ctx, func(ctx context.Context, o *object) (err error) {
+		if o.Header != nil {
+			return nil
 		}
 		o.Header, err = backup.ReadLogHeader(ctx, m.Bucket, o.LogObject)
 		if err == nil {
@@ -126,7 +109,8 @@ func (m *merge) open(ctx context.Context, objects []object) ([]object, error) {
 		}
 		return err
 	})
-	return slices.DeleteFunc(objects, func(o object) bool { return o.Header == nil }), err
+	m.objects = slices.DeleteFunc(m.objects, func(o object) bool { return o.Header == nil })
+	return err
 }
 
 // span returns the range of the reader's partitions that a frame may have keys of.
@@ -160,7 +144,7 @@ func (m *merge) passes(want func(int) bool) (all []pass) {
 		} else {
 			classes := uint64(1 + min(need/m.MemoryBytes, int64(records[i])))
 			for class := range classes {
-				all = append(all, pass{newest: map[int]map[string]state{i: {}}, class: class, classes: classes})
+				all = append(all, pass{map[int]map[string]state{i: {}}, class, classes})
 			}
 			room = m.MemoryBytes - need
 			if classes > 1 {
@@ -173,21 +157,9 @@ func (m *merge) passes(want func(int) bool) (all []pass) {
 
 // load fills a pass with the newest logged states.
 func (m *merge) load(ctx context.Context, p pass) error {
-	p.touches = map[valueID]touch{}
-	err := m.readRecords(ctx, p, m.objects, func(o *object, r backup.LogRecord) error { return m.add(p, o, r) })
-	if err != nil {
-		return err
-	}
-	return m.join(ctx, p)
-}
-
-// readRecords visits the records of the frames that may have keys of a pass. Calls of visit may overlap.
-func (m *merge) readRecords(
-	ctx context.Context, p pass, objects []object, visit func(*object, backup.LogRecord) error,
-) error {
 	limit := max(1, m.MemoryBytes/4)
 	inFlight := semaphore.NewWeighted(limit)
-	return m.each(ctx, objects, func(ctx context.Context, o *object) error {
+	return m.each(ctx, func(ctx context.Context, o *object) error {
 		if err := inFlight.Acquire(ctx, min(o.Size, limit)); err != nil {
 			return err
 		}
@@ -200,7 +172,7 @@ func (m *merge) readRecords(
 			return i < end
 		}
 		fetched, err := backup.ReadLog(ctx, m.Bucket, o.LogObject, o.Header, wanted,
-			func(r backup.LogRecord) error { return visit(o, r) })
+			func(read time.Time, key, enc []byte) error { return m.add(p, o, read, key, enc) })
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.done.Fetched += fetched
@@ -209,21 +181,18 @@ func (m *merge) readRecords(
 }
 
 // add keeps a logged state if it counts and is the newest of its key so far.
-func (m *merge) add(p pass, o *object, r backup.LogRecord) error {
-	key, enc := r.Key, r.Value
+func (m *merge) add(p pass, o *object, read time.Time, key, enc []byte) error {
 	hash := ring.Hash(key)
 	keys := p.newest[partitionOf(hash, m.Partitions)]
 	if keys == nil || !p.has(key) {
 		return nil
 	}
-	if err := CheckRecord(o.Name, r); err != nil || !m.counts(o, hash, r.Read, enc) {
+	if err := CheckRecord(o.Name, key, enc); err != nil || !m.counts(o, hash, read, enc) {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !r.Whole() {
-		p.addTouch(o, r, keys)
-	} else if known, ok := keys[string(key)]; !ok || replaces(state{enc, o.log}, known) {
+	if known, ok := keys[string(key)]; !ok || replaces(state{enc, o.log}, known) {
 		keys[string(key)] = state{slices.Clone(enc), o.log}
 	}
 	return nil
@@ -244,16 +213,9 @@ func replaces(next, known state) bool {
 	return older(known.enc, next.enc)
 }
 
-// CheckRecord returns backup.ErrDamaged for an invalid record of a log object. Of a record without its value, it can
-// check only that the rest is complete.
-func CheckRecord(object string, r backup.LogRecord) error {
-	var err error
-	if r.Whole() {
-		err = record.Check(r.Key, r.Value)
-	} else if record.HeadLen(r.Value) != len(r.Value) || record.PeekBallot(r.Value).IsZero() {
-		err = record.ErrCorrupt
-	}
-	if err != nil {
+// CheckRecord returns backup.ErrDamaged for an invalid record of a log object.
+func CheckRecord(object string, key, enc []byte) error {
+	if err := record.Check(key, enc); err != nil {
 		return fmt.Errorf("%s: %w record: %w", object, backup.ErrDamaged, err)
 	}
 	return nil

@@ -63,9 +63,6 @@ type Log struct {
 type Object struct {
 	backup.LogObject
 	Header *backup.LogHeader
-	// Incomplete means that the caller knows of values that the object's records cannot get, and does not rely on its
-	// watermarks. The Reader then leaves such records out. Otherwise they are damage.
-	Incomplete bool
 }
 
 // Open returns the reader of a snapshot, or of a tail and its base, and the snapshot's manifest.

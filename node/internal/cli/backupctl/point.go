@@ -189,9 +189,6 @@ func (c Controller) verifyLog(ctx context.Context, m *backup.Manifest, named, re
 		if err := c.readLog(ctx, p); err != nil {
 			return nil, err
 		}
-		if err := p.VerifyValues(ctx); err != nil {
-			return nil, err
-		}
 	}
 	if !next.IsZero() && !p.Resumes.Before(next) {
 		p.Gap = nil // the log was started anew from the next snapshot

@@ -20,10 +20,8 @@ type Version uint8
 const (
 	// Oldest is the lowest version at which this build runs: that of release 0.7.0.
 	Oldest Version = 6
-	// ValueReferences lets the backup log and accepts refer to a value instead of repeating it.
-	ValueReferences Version = 7
 	// Latest is the highest version that this build supports.
-	Latest = ValueReferences
+	Latest Version = 6
 )
 
 const (

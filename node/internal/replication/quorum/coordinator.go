@@ -68,8 +68,6 @@ type Options struct {
 	Confirmed *confirmed.Table
 	// TouchBytes is the size from which a proposal leaves out an unchanged value; 0 for 64 bytes.
 	TouchBytes int
-	// MayNameValues, if not nil, reports whether all nodes know field.ValueOfTicket.
-	MayNameValues func() bool
 	// Clocks and Arrivals hold the evidence for the rule for late writes, and are shared with the links and the local
 	// replica.
 	Clocks   *arrival.Clocks

@@ -249,6 +249,7 @@ func (f *forward) send(l *leg, origins receipt.Origins, flush bool) {
 		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch, Origins: origins, Arrival: f.m.arrival,
 	}
 	field.SetSizeLimit(&call.Request, f.m.limit)
+	field.KeepsValue.Set(&call.Request, len(origins) > 0)
 	call.Trace = l.traceSend()
 	r := l.to.replica
 	r.Send(call)

@@ -38,7 +38,7 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 			began: began, trace: f.m.trace.reuse(trace{call.Trace}), ticket: ticket}
 		f.m.arrival = call.Arrival
 		f.origins = append(f.origins[:0], call.Origins...)
-		f.m.origins = f.origins
+		f.m.origins, f.m.valueAtOrigin = f.origins, field.KeepsValue.In(&call.Request)
 		f.m.limit, _ = field.SizeLimit(&call.Request)
 		if call.Timeout > timeout && c.getsOvertime(&op) { // the origin waits that long
 			f.m.cutoff = deadline.Add(min(call.Timeout-timeout, c.overtime()))

@@ -39,12 +39,12 @@ type mutation struct {
 	// Of a mutation that other coordinators may have too:
 	ticket  receipt.Ticket
 	origins receipt.Origins // who counts the votes for it
-	// valueNamed says that a proposal has left its value to the origin.
-	valueNamed bool
-	traced     *traced        // of the current round's state; nil if its lineage suffices
-	recorded   bool           // the result has a receipt in the chosen history
-	unclear    bool           // it was refused because of its ticket
-	version    record.Version // of the last round that considered it
+	// valueAtOrigin says that the next proposal may leave its value to the origin.
+	valueAtOrigin bool
+	traced        *traced        // of the current round's state; nil if its lineage suffices
+	recorded      bool           // the result has a receipt in the chosen history
+	unclear       bool           // it was refused because of its ticket
+	version       record.Version // of the last round that considered it
 
 	began time.Duration
 	heard time.Duration // when the reply came that decided it; 0: it was decided otherwise

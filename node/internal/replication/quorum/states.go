@@ -18,23 +18,6 @@ const statesBytes = 256 << 10
 // returns the local replica's encoded state if a write quorum holds the same ballot, and otherwise nil; ChosenState
 // decides those. The prefix is not empty. The states lie in buffer, which is returned for reuse.
 func (c *Coordinator) ChosenStates(p ring.Partition, keys [][]byte, buffer []byte) (states [][]byte, _ []byte) {
-	return c.chosen(p, keys, buffer, c.appendLocal)
-}
-
-// ChosenHeads is ChosenStates without reading large values. omitted has the length of each value that is left out.
-func (c *Coordinator) ChosenHeads(p ring.Partition, keys [][]byte) (heads [][]byte, omitted []int) {
-	heads, _ = c.chosen(p, keys, nil, func(dst []byte, p ring.Partition, g *Group, key []byte) []byte {
-		reply := c.askLocal(p, g, key, true)
-		omitted = append(omitted, int(reply.Omitted))
-		return append(dst, reply.Record...)
-	})
-	return heads, omitted
-}
-
-// chosen is ChosenStates for the local states that read appends.
-func (c *Coordinator) chosen(
-	p ring.Partition, keys [][]byte, buffer []byte, read func([]byte, ring.Partition, *Group, []byte) []byte,
-) (states [][]byte, _ []byte) {
 	keys = keys[:min(len(keys), message.MaxItems)]
 	g := c.routes.Load().group(p)
 	if g.self < 0 {
@@ -44,7 +27,7 @@ func (c *Coordinator) chosen(
 	var items []byte
 	for _, key := range keys {
 		at := len(buffer)
-		buffer = read(buffer, p, g, key)
+		buffer = c.appendLocal(buffer, p, g, key)
 		states = append(states, buffer[at:len(buffer):len(buffer)])
 		items = message.AppendItem(items, message.Item{Epoch: g.conf.Epoch, Digest: true, Key: key})
 		if len(buffer) >= statesBytes {
@@ -91,19 +74,14 @@ func (c *Coordinator) chosen(
 
 // appendLocal appends the local replica's state of key, if it has one and answers.
 func (c *Coordinator) appendLocal(dst []byte, p ring.Partition, g *Group, key []byte) []byte {
-	s, _, enc, known := g.members[g.self].local.ReadNow(dst, p, g.conf.Epoch, ring.Hash(key), key)
-	if known && s == message.OK {
+	self, hash := g.members[g.self], ring.Hash(key)
+	if s, _, enc, known := self.local.ReadNow(dst, p, g.conf.Epoch, hash, key); known && s == message.OK {
 		return enc
 	}
-	return append(dst, c.askLocal(p, g, key, false).Record...)
-}
-
-// askLocal reads key from the local replica, and waits for its disk.
-func (c *Coordinator) askLocal(p ring.Partition, g *Group, key []byte, headOnly bool) message.Reply {
-	return replicas.Ask(context.Background(), g.members[g.self].replica, message.Request{
-		Kind: message.Read, Partition: p, Epoch: g.conf.Epoch, Hash: ring.Hash(key), Key: key, HeadOnly: headOnly,
-		Timeout: c.opts.Timeout / 4,
+	reply := replicas.Ask(context.Background(), self.replica, message.Request{
+		Kind: message.Read, Partition: p, Epoch: g.conf.Epoch, Hash: hash, Key: key, Timeout: c.opts.Timeout / 4,
 	})
+	return append(dst, reply.Record...)
 }
 
 // ChosenState makes one attempt to read the chosen state of key, which is empty if the key was never written. Like a

@@ -24,17 +24,17 @@ type valueAtOrigin struct {
 // because its origin may have given up.
 func (c *Coordinator) findValueAtOrigin(l *lane, g *Group, batch []*mutation) (at valueAtOrigin) {
 	value := l.next.Value
-	if len(value) < namedValueSize*c.opts.TouchBytes || c.opts.MayNameValues == nil || !c.opts.MayNameValues() {
+	if len(value) < namedValueSize*c.opts.TouchBytes {
 		return at
 	}
 	for _, m := range batch {
-		if m.valueNamed || len(m.op.Value) != len(value) || &m.op.Value[0] != &value[0] {
+		if !m.valueAtOrigin || len(m.op.Value) != len(value) || &m.op.Value[0] != &value[0] {
 			continue
 		}
 		for id := range m.origins.IDs {
 			for i := range g.members {
 				if i != g.self && string(g.members[i].id) == string(id) {
-					m.valueNamed = true
+					m.valueAtOrigin = false
 					return valueAtOrigin{i, m.ticket.ID}
 				}
 			}
@@ -62,6 +62,6 @@ func (c *Coordinator) supplyValue(call *message.Call) {
 	}
 	f.mu.Unlock()
 	if pending && record.Check(call.Key, call.Room) == nil {
-		field.SetWhole(&call.Request, call.Room)
+		field.AddValue(&call.Request, call.Room)
 	}
 }

@@ -54,9 +54,6 @@ type Options struct {
 	PurgeAge func() time.Duration
 	// Stored, if not nil, hears of each record that has become durable, before it is acknowledged. It must not block.
 	Stored func(p ring.Partition, key []byte, b record.Ballot)
-	// Touched, if not nil, hears that the key's state at ballot to has the value of its state at ballot from. The new
-	// state need not be durable yet. It must not block.
-	Touched func(hash uint64, key []byte, from, to record.Ballot)
 	// Attached, if not nil, hears of records that were stored together, unseen by Stored. It must not block.
 	Attached func(p ring.Partition)
 	// Confirmed says which records may answer a nearest read; nil for none.
@@ -156,9 +153,6 @@ func New(opts Options) *Replica {
 	r.history.init(opts.Partitions, opts.ChangeIndexBytes)
 	if opts.Stored == nil {
 		r.opts.Stored = func(ring.Partition, []byte, record.Ballot) {}
-	}
-	if opts.Touched == nil {
-		r.opts.Touched = func(uint64, []byte, record.Ballot, record.Ballot) {}
 	}
 	if opts.Attached == nil {
 		r.opts.Attached = func(ring.Partition) {}

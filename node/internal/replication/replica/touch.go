@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 
+	"kai/node/internal/storage/damage"
 	"kai/node/internal/wire/field"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
@@ -60,6 +61,9 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 		r.accept(whole, patient)
 		return
 	}
+	if call.Hold {
+		r.endHold(call.Hash, record.PeekBallot(head), placed)
+	}
 	call.Completion.Done(call)
 }
 
@@ -68,9 +72,11 @@ func lacksValue(call *message.Call) bool {
 	return call.Touch && record.HeadLen(call.Request.Record) == len(call.Request.Record)
 }
 
-// takesTouch reports whether the store needs only the head of a touch whose value has that length.
+// takesTouch reports whether the store needs only the head of a touch whose value has that length. A damaged
+// partition gets the value too, because repair writes a record again in order to replace its bytes on the disk.
 func (r *Replica) takesTouch(call *message.Call, omitted int) bool {
-	return !record.Internal(call.Key) && r.storage.TakesTouch(call.Partition, omitted)
+	sound := r.Damage(call.Partition) == damage.None
+	return sound && !record.Internal(call.Key) && r.storage.TakesTouch(call.Partition, omitted)
 }
 
 // holdsAfter returns what the key of an accept holds once that has replaced acc.
@@ -85,9 +91,6 @@ func holdsAfter(call *message.Call, acc state) uint32 {
 func (r *Replica) put(call *message.Call, acc state, c *commit) {
 	enc, omitted := call.Request.Record, int(acc.holds)-len(call.Key)
 	keeps := call.Touch && acc.ballot == field.TouchedState(&call.Request) && omitted > 0
-	if keeps {
-		r.opts.Touched(call.Hash, call.Key, acc.ballot, c.ballot)
-	}
 	if keeps && (lacksValue(call) || r.takesTouch(call, omitted)) {
 		r.storage.Touch(call.Partition, call.Hash, call.Key, enc[:record.HeadLen(enc)], omitted, c)
 		return

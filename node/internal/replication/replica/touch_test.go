@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"kai/node/internal/base/ring"
+	"kai/node/internal/storage/damage"
+	"kai/node/internal/storage/store"
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/wire/field"
 	"kai/node/internal/wire/message"
@@ -54,13 +56,42 @@ func checkTouchAfterARival(d deferring) error {
 	return nil
 }
 
-func TestTouchAfterARival(t *testing.T) {
-	if err := playDeferring(t, checkTouchAfterARival); err != nil {
-		t.Error(err)
+// checkRewriteStoresTheValue touches a record of a damaged partition, as repair does to replace its bytes.
+func checkRewriteStoresTheValue(d deferring) error {
+	if err := d.fill(); err != nil {
+		return err
+	}
+	var r record.Record
+	record.View(stateAt(originKey, record.Value, time.Now()), &r)
+	r.Value = make([]byte, 10_000)
+	accept := message.Request{Kind: message.Accept, Key: originKey, Record: record.Append(nil, originKey, &r)}
+	<-d.start(accept)
+	s := d.opts.Storage.(*store.Store)
+	for _, kind := range []damage.Kind{damage.None, damage.Corrupt} {
+		d.parts[0].damage.Store(uint32(kind))
+		field.SetTouch(&accept, r.Ballot)
+		r.Ballot.Stamp++
+		accept.Record = record.Append(nil, originKey, &r)
+		before := s.Stats().LogBytes
+		reply := <-d.start(accept)
+		if logged := s.Stats().LogBytes-before > int64(len(r.Value)); logged != (kind == damage.Corrupt) {
+			return fmt.Errorf("with damage %v the touch gets %v, and its value is logged: %t", kind, reply.Status, logged)
+		}
+	}
+	return nil
+}
+
+func TestRulesOfTouches(t *testing.T) {
+	for _, check := range []func(deferring) error{checkTouchAfterARival, checkRewriteStoresTheValue} {
+		if err := playDeferring(t, check); err != nil {
+			t.Error(err)
+		}
 	}
 }
 
-func TestTouchMutant(t *testing.T) {
+func TestTouchMutants(t *testing.T) {
 	play := func() error { return playDeferring(t, checkTouchAfterARival) }
 	mutant.Catch(t, "replaced another value", play, "replica.TouchStillHeld")
+	play = func() error { return playDeferring(t, checkRewriteStoresTheValue) }
+	mutant.Catch(t, "is logged: false", play, "replica.TouchHeals")
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"time"
 
 	"kai/node/internal/base/invariant"
@@ -84,11 +85,7 @@ func (s *Store) applySome(least int64) bool {
 	s.liveMu.Unlock()
 	rows := s.collect(chunks, durable)
 	written := s.cacheVersions.copy() // the rows may be dropped as soon as they are in the table
-	err := s.completeTouches(rows)
-	if err == nil {
-		err = s.applyRows(rows)
-	}
-	if err != nil {
+	if err := s.applyLogged(rows, s.awaitTouched()); err != nil {
 		if !s.aborted() {
 			s.fail("write to the table", err)
 		}
@@ -132,7 +129,7 @@ func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 	for _, c := range chunks {
 		c.each(0, func(entry, ref) { entries++ })
 	}
-	rows := make([]Row, 0, entries)
+	rows, named := make([]Row, 0, entries), []Row(nil)
 	for _, c := range chunks {
 		c.each(0, func(e entry, r ref) {
 			s.applied.follow(&e)
@@ -142,13 +139,16 @@ func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 			needed := newest == r || newest.chunk() >= durable
 			needed = needed || sh.holders[r] == r // a later touch has no value of its own
 			sh.mu.Unlock()
-			if needed {
+			if needed && e.kind == kindMeta {
+				named = append(named, e.row())
+			} else if needed {
 				rows = append(rows, e.row())
 			}
 		})
 	}
 	end := chunks[len(chunks)-1].end
-	return append(append(inOrder(rows), s.applied.rows(end)...), appliedRow(end))
+	named, rows = inOrder(named, func(*Row, Row) {}), inOrder(rows, joinEarlier)
+	return slices.Concat(named, rows, s.applied.rows(end), []Row{appliedRow(end)})
 }
 
 // each calls fn with the published records, purges and metas of c from an offset on, in order.

@@ -262,6 +262,9 @@ func (b *blobs) apply(rows []Row) (err error) {
 	if b.failure != nil {
 		return b.failure
 	}
+	if err := b.resolveTouches(rows); err != nil { // nothing has changed yet
+		return err
+	}
 	defer func() { b.failure = err }()
 	freed := map[uint64]entries{}
 	var buf []byte
@@ -271,28 +274,17 @@ func (b *blobs) apply(rows []Row) (err error) {
 	lookUp := used > 0 || b.heads.inUse()
 	for i := range rows {
 		r := &rows[i]
-		if r.Key[0] != spaceRecord {
+		if r.Key[0] != spaceRecord || isPointer(r.Value) { // a touch changes no file, and adds no key
 			continue
 		}
 		var old pointer
 		var ok, existed bool
-		if isTouch(r.Value) { // the collector may have moved its value to the table since completeTouches
-			if err := b.complete(&buf, r); err != nil {
-				return fmt.Errorf("store: read a touched record: %w", err)
+		if lookUp {
+			if old, ok, existed, err = b.replaced(&buf, r.Key); err != nil {
+				return err
 			}
 		}
-		if isTouch(r.Value) {
-			old, err = parsePointer(r.Key, buf)
-			ok, existed = true, true
-		} else if lookUp {
-			old, ok, existed, err = b.replaced(&buf, r.Key)
-		}
-		if err != nil {
-			return err
-		}
-		if b.heads.willWrite(*r, existed); isTouch(r.Value) && b.share(r, old) {
-			continue
-		}
+		b.heads.willWrite(*r, existed)
 		if ok {
 			freed[old.file] = freed[old.file].with(r.Key, old)
 			b.noteReplaced(r.Key, old)

@@ -44,6 +44,9 @@ func (s *Store) get(dst []byte, want *entry, how reading) (enc []byte, found boo
 			return enc, false, err
 		}
 		if err == nil && l.omitted > 0 {
+			if !found && !s.isTouched(want) { // it has reached the table, and was purged or dropped there
+				continue
+			}
 			enc, err = joinTouch(enc, len(dst), want.key, touch)
 		}
 		value := enc[len(dst):]

@@ -348,7 +348,7 @@ func (r *replay) add(e *entry) error {
 	e.fromLog()
 	row := r.rowOf(e)
 	r.rows[string(row.Key)] = row
-	r.bytes += e.size() + int(e.omitted) // completeTouches may read the value
+	r.bytes += e.size() + int(e.omitted) // a touch may bring its value from the table
 	if r.bytes < replayBytes {
 		return nil
 	}
@@ -368,9 +368,6 @@ func (r *replay) apply() error {
 		rows = append(rows, row)
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return bytes.Compare(a.Key, b.Key) })
-	if err := r.s.completeTouches(rows); err != nil {
-		return fmt.Errorf("store: replay the log: %w", err)
-	}
 	r.s.log.Info("store_log_replayed", "rows", len(rows), "bytes", r.bytes)
 	// The position is left to begin if a crash must not skip the damage, or if this start may yet fail and leave an
 	// export to read these rows from the log.
@@ -379,7 +376,7 @@ func (r *replay) apply() error {
 	} else {
 		rows = slices.DeleteFunc(rows, r.isStored) // or a start that keeps failing would fill the disk
 	}
-	if err := r.s.blobs.apply(rows); err != nil {
+	if err := r.s.applyLogged(rows, giveUpTouched); err != nil {
 		return fmt.Errorf("store: replay the log: %w", err)
 	}
 	r.rows, r.bytes = map[string]Row{}, 0

@@ -42,16 +42,16 @@ func (s *Store) viewOverlay(p ring.Partition, after []byte, check *check) (rows 
 		}
 		c.each(d.upto, take)
 	}
-	return inOrder(rows), func() {
+	return inOrder(rows, joinEarlier), func() {
 		for _, c := range chunks {
 			c.release()
 		}
 	}
 }
 
-// inOrder returns the newest of each key's rows, in the order of keys; rows come in the order of the log. A touch
-// takes the value of an earlier row, if there is one.
-func inOrder(rows []Row) []Row {
+// inOrder returns the newest of each key's rows, in the order of keys; rows come in the order of the log. It calls
+// join with the earlier rows of a key, the latest first.
+func inOrder(rows []Row, join func(newest *Row, earlier Row)) []Row {
 	// Sorting moves these, which are smaller than rows.
 	type place struct {
 		key []byte
@@ -67,12 +67,12 @@ func inOrder(rows []Row) []Row {
 		}
 		return b.at - a.at // the newest comes first, and stays
 	})
-	sorted := make([]Row, 0, len(rows)+2) // collect adds two
+	sorted := make([]Row, 0, len(rows))
 	for i, p := range places {
 		if i == 0 || !bytes.Equal(p.key, places[i-1].key) {
 			sorted = append(sorted, rows[p.at])
-		} else if newest := &sorted[len(sorted)-1]; isTouch(newest.Value) && !isTouch(rows[p.at].Value) {
-			newest.Value = withValueOf(newest.Value, rows[p.at].Value)
+		} else {
+			join(&sorted[len(sorted)-1], rows[p.at])
 		}
 	}
 	return sorted

@@ -17,7 +17,6 @@ import (
 	"kai/node/internal/base/limits"
 	"kai/node/internal/base/ring"
 	"kai/node/internal/storage/badgertable"
-	"kai/node/internal/storage/medium"
 	"kai/node/record"
 )
 
@@ -123,8 +122,6 @@ type Store struct {
 
 	// applyMu: the table takes one Apply at a time.
 	applyMu slowLock
-	// touchPatience is for the applier: see completeTouches. A start has already waited for unreadable sectors.
-	touchPatience time.Duration
 
 	previousRun, run uint64 // see Runs
 
@@ -237,7 +234,6 @@ func (s *Store) Run(ctx context.Context) error {
 	if !s.running.CompareAndSwap(false, true) {
 		return errors.New("store: Run called twice")
 	}
-	s.touchPatience = medium.Patience
 	impatient := make(chan struct{})
 	if s.opts.fds != nil {
 		s.opts.fds.stop.Store(new((<-chan struct{})(impatient)))

@@ -3,17 +3,15 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"slices"
-	"time"
 
 	"kai/node/internal/base/ring"
 	"kai/node/record"
 )
 
 // A touch is a record that keeps the value of its key's previous one. The log and the overlay hold only its head. This
-// file brings touches to the log and to the table, and touch_read.go finds their values. See "Touches" in DESIGN.md.
+// file brings touches to the log, touch_apply.go brings them to the table, and touch_read.go finds their values. See
+// "Touches" in DESIGN.md.
 
 // TakesTouch reports whether Touch may be called for a value of that length in p.
 func (s *Store) TakesTouch(p ring.Partition, omitted int) bool {
@@ -91,6 +89,7 @@ func (e *entry) rowValue() []byte {
 	return e.logged(append(make([]byte, 0, 1+len(e.value)+touchTrailerLen), touchTag)).value
 }
 
+// isTouch is only for the rows of records: a named value may begin with any byte.
 func isTouch(row []byte) bool { return len(row) > touchTrailerLen && row[0] == touchTag }
 
 // withValueOf returns the record of a touch's row, given the previous record of its key.
@@ -113,75 +112,19 @@ func touched(key, touch []byte, old pointer) (p pointer, fits bool) {
 	return old, fits
 }
 
-// share replaces a touch by a pointer to the value of old, and reports whether it fits that value.
-func (b *blobs) share(r *Row, old pointer) bool {
-	p, fits := touched(r.Key, r.Value, old)
-	if !fits {
-		r.Value = withValueOf(r.Value, nil)
-		return false
-	}
-	r.Value = p.encode(r.Key)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if f := b.files[p.file]; f != nil {
-		f.expiries.note(p.head, p.length)
-	}
-	return true
-}
-
-// complete replaces a touch by its whole record, unless the table has a pointer to the value. It uses *buf.
-func (b *blobs) complete(buf *[]byte, r *Row) error {
-	for {
-		previous, _, err := b.heads.read(b.table, (*buf)[:0], r.Key, false)
-		if *buf = previous; b.fds.patient(err) {
-			continue
-		}
-		if err == nil && !isPointer(previous) {
-			r.Value = withValueOf(r.Value, previous)
-		} else if err == nil {
-			_, err = parsePointer(r.Key, previous)
-		}
-		return err
+// joinEarlier gives a touch the value of an earlier row of its key, unless that is a touch too.
+func joinEarlier(newest *Row, earlier Row) {
+	if isTouch(newest.Value) && !isTouch(earlier.Value) {
+		newest.Value = withValueOf(newest.Value, earlier.Value)
 	}
 }
-
-// completeTouches calls complete for the touches among rows, and gives up those whose previous rows are damaged.
-//
-// A new row would hide an old one that is only unreadable for a moment, so it waits that long for them, once in a run.
-// It does not hold applyMu, which the check of the damage needs.
-func (s *Store) completeTouches(rows []Row) error {
-	var buf []byte
-	for i := range rows {
-		r := &rows[i]
-		if r.Key[0] != spaceRecord || !isTouch(r.Value) {
-			continue
-		}
-		err, waited := s.blobs.complete(&buf, r), time.Duration(0)
-		for ; errors.Is(err, record.ErrCorrupt) && waited < s.touchPatience; waited += touchRetry {
-			s.noteDamage(partitionOfRow(r.Key), err, false)
-			if !s.sleep(nil, touchRetry) {
-				return ErrClosed
-			}
-			err = s.blobs.complete(&buf, r)
-		}
-		if errors.Is(err, record.ErrCorrupt) {
-			r.Value, s.touchPatience = withValueOf(r.Value, nil), 0
-		} else if err != nil {
-			return fmt.Errorf("store: read a touched record: %w", err)
-		}
-	}
-	return nil
-}
-
-const touchRetry = 250 * time.Millisecond
 
 // rowOf returns the row of a replayed entry. A touch takes the value of a record that is not yet in the table.
 func (r *replay) rowOf(e *entry) Row {
 	row := e.row()
-	if previous, gathered := r.rows[string(row.Key)]; gathered && isTouch(row.Value) && !isTouch(previous.Value) {
-		row.Value = withValueOf(row.Value, previous.Value)
-	} else {
-		row.Value = bytes.Clone(row.Value)
+	row.Value = bytes.Clone(row.Value)
+	if previous, gathered := r.rows[string(row.Key)]; gathered && e.omitted > 0 {
+		joinEarlier(&row, previous)
 	}
 	return row
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kai/node/internal/base/ring"
 	"kai/node/record"
 )
 
@@ -54,6 +55,15 @@ func (sh *shard) touchedValue(w window, e *entry, hash uint64, r ref, version ui
 		return nil, noRef
 	}
 	return value, holder
+}
+
+// isTouched reports whether the newest entry of a key in the overlay is a touch.
+func (s *Store) isTouched(want *entry) bool {
+	sh := s.shard(want.hash)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e, _ := sh.newest(s.window, want)
+	return e.omitted > 0
 }
 
 var errNoValue = fmt.Errorf("%w: the value of a touched record is missing", record.ErrCorrupt)
@@ -106,9 +116,9 @@ func (m *merge) touchedRow(tableKey, row []byte) (err error) {
 	return m.report(key, m.rest.head, &m.rest, nil)
 }
 
-// lostTouch handles a touch whose key the table lacks. That is damage, unless a later purge has reached the table.
+// lostTouch handles a touch whose key the table lacks. That is damage, unless it was purged or dropped since.
 func (m *merge) lostTouch(key []byte) error {
-	if m.tableAhead {
+	if m.tableAhead || !m.s.isTouched(&entry{kind: kindRecord, p: m.p, hash: ring.Hash(key), key: key}) {
 		return nil
 	}
 	return m.s.scanFailed(m.p, key, errNoValue, false)

@@ -419,6 +419,51 @@ func unreadableRowBelowATouch(t *testing.T) error {
 	return hasRecord(s, "key", enc)
 }
 
+// A row that stays unreadable costs its touch, which is reported, but not its value.
+func TestTouchOfARowThatReturnsLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := &flickeringTable{Table: memstore.NewTable()}
+		s, stop := running(t, touchOptions(table))
+		defer stop()
+		put(t, s, "key", 1, large)
+		flushed(t, s)
+		touch(t, s, "key", 2)
+		table.until.Store(time.Now().Add(20 * time.Second).UnixNano())
+		s.flush()
+		time.Sleep(21 * time.Second)
+		if p, _ := place([]byte("key")); !s.HasLost(p) || got(t, s, "key") != 1 || s.Failure() != nil {
+			t.Errorf("lost: %t; failure: %v", s.HasLost(p), s.Failure())
+		}
+	})
+}
+
+// namedValuesLikeTouches loses power after the write of a named value whose checksum begins with touchTag.
+func namedValuesLikeTouches(t *testing.T) error {
+	table := memstore.NewTable()
+	opts := touchOptions(table)
+	s, stop := running(t, opts)
+	defer stop()
+	for n := 0; ; n++ {
+		value := fmt.Sprint("a named value, number ", n)
+		if checksumMeta("name", []byte(value))[0] != touchTag {
+			continue
+		}
+		meta(t, s, "name", "an earlier value")
+		meta(t, s, "name", value)
+		again, err := openStore(afterPowerLoss(opts, table))
+		if err != nil {
+			return fmt.Errorf("the store does not start: %w", err)
+		}
+		flushed(t, s)
+		replayed, err := again.Meta("name")
+		applied, failure := s.Meta("name")
+		if err = errors.Join(err, failure, again.Close()); string(replayed) != value || string(applied) != value {
+			return errors.Join(errors.New("the named value has changed"), err)
+		}
+		return err
+	}
+}
+
 // Values that stay in the table are touched there, and the overlay bounds how many a batch brings.
 func TestTouchOfAValueInTheTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -462,6 +507,7 @@ var touchStories = []struct {
 	{"store.TouchBeside", "checksum mismatch", touchOfASecondValue},
 	{"store.TouchOvertaken", "never written", setDuringTheReadOfATouch},
 	{"store.TouchAfterDamage", "vouches", damageBelowATouch},
+	{"store.TouchOnlyRecords", "does not start", namedValuesLikeTouches},
 	{"store.TouchPatient", "is not the touched record", unreadableRowBelowATouch},
 }
 

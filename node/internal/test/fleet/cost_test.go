@@ -77,8 +77,8 @@ func (e *episode) padLog(objects int) error {
 		}
 		var again backup.LogBuilder
 		all := func(backup.LogFrame) bool { return true }
-		_, err = backup.ReadLog(e.ctx, b, o, h, all, func(r backup.LogRecord) error {
-			again.Add(int(ring.PartitionOf(ring.Hash(r.Key), e.Partitions)), r.Read, r.Key, r.Value)
+		_, err = backup.ReadLog(e.ctx, b, o, h, all, func(read time.Time, key, value []byte) error {
+			again.Add(int(ring.PartitionOf(ring.Hash(key), e.Partitions)), read, key, value)
 			return nil
 		})
 		if err != nil {

@@ -77,7 +77,7 @@ func pruneBelowANewerSnapshot(e *episode) error {
 			return err
 		}
 	}
-	e.stayAway(backup.LogReach) // the later snapshot's log must not reach back to the tail's
+	e.sleep(2 * time.Second)
 	founding, _ := e.newest()
 	_, err = backup.New(backup.Options{
 		Bucket: b, Cluster: founding.ClusterID, Node: "late", Partitions: base.Partitions, Leaves: base.Leaves,

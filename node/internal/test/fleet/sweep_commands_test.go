@@ -261,14 +261,6 @@ func prunes() command {
 			return err
 		}
 		defer release()
-		logged := r.bucket.Keys("log/") // all of it is recent, so each end of it gets an object to prune
-		for _, key := range []string{logged[0], logged[len(logged)-1]} {
-			cluster, old := strings.Split(key, "/")[1], r.at.Add(-24*time.Hour)
-			header := backup.LogHeader{Partitions: 1}
-			if _, err := new(backup.LogBuilder).Put(ctx, healthy(r.bucket), cluster, "old", old, header); err != nil {
-				return err
-			}
-		}
 		before := len(objects(r))
 		for i := 0; i < 2 && err == nil; i++ { // the first one condemns packs
 			time.Sleep(2 * time.Second)

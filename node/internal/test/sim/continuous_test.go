@@ -42,7 +42,6 @@ type logScenario struct {
 	outages      bool          // of the bucket, for the log only
 	snapshotGap  time.Duration // 0 for one snapshot at the start
 	scanTime     time.Duration // of one partition
-	touches      bool          // clients also touch, and their values are large enough to be omitted
 }
 
 func logScenarios() map[string]logScenario {
@@ -67,11 +66,8 @@ func logScenarios() map[string]logScenario {
 	everything.config.Disks, everything.trouble.Pauses = Disks{Cold: 20}, true
 	slow := outages
 	slow.config.Partitions, slow.scanTime, slow.trouble = 8, 2*logInterval, Trouble{Crashes: true}
-	touches := everything
-	touches.touches, touches.journalBytes, touches.objectBytes = true, 8000, 2000
 	all := map[string]logScenario{
 		"crashes": crashes, "moves": moves, "outages": outages, "everything": everything, "slow scans": slow,
-		"touches": touches,
 	}
 	for name, s := range all {
 		s.name = name
@@ -153,7 +149,6 @@ func (r *logRun) recordHolders(inc *incarnation, o *replica.Options) {
 func (r *logRun) tuneLog(inc *incarnation, o *continuous.Options) {
 	o.Timeout, o.Heartbeat, o.Skew, o.Margin = inc.c.Timeout/4, logHeartbeat, snapshotMargin, r.margin()
 	o.ObjectBytes = r.objectBytes
-	o.LatestCut = func() (time.Time, bool) { return time.Time{}, false } // every snapshot comes as a surprise
 	scan := o.Scan
 	o.Scan = func(p ring.Partition, after []byte, visit func(key, head []byte) error) error {
 		beat.Sleep(inc.ctx, r.scanTime)
@@ -195,24 +190,13 @@ func (r *logRun) writeAny(random *rng, value string) {
 	}
 }
 
-// touchAny changes the expiry of a key, which the history ignores: a restore must still have the key's value.
-func (r *logRun) touchAny(random *rng) {
-	op := touchUntil(random.intn(1 << 20))
-	op.Key = fmt.Append(nil, "key", random.intn(1+random.intn(24)))
-	if inc := r.c.nodes[random.intn(len(r.c.nodes))].current(); inc.alive() {
-		go inc.session().Execute([]record.Op{op}, make([]record.Result, 1))
-	}
-}
-
 // write sets a key, or deletes it if value is empty.
 func (r *logRun) write(inc *incarnation, key, value string) {
 	op := record.Op{Kind: record.Set, Key: []byte(key), Value: []byte(value)}
 	if value == "" {
 		op.Kind = record.Delete
-	} else if r.touches {
-		op.Value = fmt.Appendf(nil, "%-600s", value)
 	}
-	w := &logWrite{value: value, call: time.Now(), ret: farFuture}
+	w := &logWrite{value: string(op.Value), call: time.Now(), ret: farFuture}
 	r.mu.Lock()
 	r.writes[key] = append(r.writes[key], w)
 	r.mu.Unlock()
@@ -260,7 +244,7 @@ func (r *logRun) restore(base *snapshot, at time.Time) (*continuous.Point, map[s
 		for _, it := range items {
 			var rec record.Record
 			must(record.Decode(it.Key, it.Value, &rec))
-			values[string(it.Key)] = strings.TrimRight(string(rec.Value), " ")
+			values[string(it.Key)] = string(rec.Value)
 		}
 		return nil
 	})
@@ -308,15 +292,12 @@ func (r *logRun) checkChosen(objects []backup.LogObject) {
 		h, err := backup.ReadLogHeader(ctx, r.bucket, o)
 		must(err)
 		_, err = backup.ReadLog(ctx, r.bucket, o, h, func(backup.LogFrame) bool { return true },
-			func(logged backup.LogRecord) error {
+			func(_ time.Time, key, enc []byte) error {
 				r.mu.Lock()
-				holders := len(r.holders[fmt.Sprint(logged.Key, record.PeekBallot(logged.Value))])
+				holders := len(r.holders[fmt.Sprint(key, record.PeekBallot(enc))])
 				r.mu.Unlock()
-				if !logged.Whole() {
-					r.counts["omitted values"]++
-				}
 				if holders < r.config.Quorum.W {
-					r.fail("unchosen: only %d replica stored a logged state of %s", holders, logged.Key)
+					r.fail("unchosen: only %d replica stored a logged state of %s", holders, key)
 				}
 				return nil
 			})
@@ -409,9 +390,6 @@ func (s logScenario) play(t *testing.T, seed uint64) (r *logRun) {
 		if s.outages {
 			repeat(2525, 50*time.Millisecond, 400*time.Millisecond, func(*rng) { r.down.Store(^r.down.Load()) })
 		}
-		if s.touches {
-			repeat(2828, 0, logInterval/2, r.touchAny)
-		}
 		for i := range 4 {
 			clients.Go(func() {
 				random := rng{seed: mix(seed, 2626, uint64(i))}
@@ -437,7 +415,6 @@ func TestContinuousBackup(t *testing.T) {
 	exercised := map[string][]string{
 		"crashes": {"backup_log_scans"}, "moves": {"epochs"}, "everything": {"backup_log_failures"},
 		"outages": {"backup_log_overflows", "backup_log_failures"}, "slow scans": {"backup_log_scans"},
-		"touches": {"omitted values"},
 	}
 	for name, s := range logScenarios() {
 		if !strings.Contains(name, os.Getenv("ONLY")) {

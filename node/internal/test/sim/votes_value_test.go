@@ -5,25 +5,32 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"kai/node/internal/replication/quorum"
 	"kai/node/internal/wire/field"
 	"kai/node/internal/wire/message"
 	"kai/node/record"
 )
 
-// A set through a replica crosses zones twice: to the coordinator, and to the third replica.
+// A set through a replica crosses zones twice: to the coordinator, and to the third replica. An origin that
+// does not offer to keep its value gets it back.
 func TestValueDoesNotReturnToItsOrigin(t *testing.T) {
-	for copies, mayName := range map[int]bool{2: true, 3: false} {
-		change := func(cfg *Config) {
-			inZones(cfg)
-			adjust(cfg, func(_ *incarnation, o *quorum.Options) { o.MayNameValues = func() bool { return mayName } })
-		}
-		checkScript(t, onStage(change, func(s *stage) error {
-			value := strings.Repeat("v", sessionBytes)
-			if n := s.traffic(func() { s.set(t, 1, "key", value) }); n/sessionBytes != copies {
+	for copies, offers := range map[int]bool{2: true, 3: false} {
+		checkScript(t, onStage(inZones, func(s *stage) error {
+			value, sent := strings.Repeat("v", sessionBytes), atomic.Int64{}
+			s.patient(1)
+			s.delay(func(_, _ int, call *message.Call) time.Duration {
+				if call.Kind == message.Mutate && !offers { // as from the last release
+					field.KeepsValue.Set(&call.Request, false)
+				}
+				sent.Add(int64(len(message.AppendRequest(nil, 0, &call.Request))))
+				return 0
+			})
+			s.set(t, 1, "key", value)
+			time.Sleep(time.Second)
+			if n := int(sent.Load()); n/sessionBytes != copies {
 				return fmt.Errorf("%d bytes are sent for %d copies", n, copies)
 			}
 			return s.allStore(value)

@@ -60,7 +60,7 @@ func TouchedState(q *message.Request) record.Ballot { return q.Ballot }
 const ticketEpoch = math.MaxUint32
 
 // SetValueOfTicket leaves out the value of an Accept for the node that has forwarded it with that ticket. The Accept
-// then describes no Prior. It needs cluster version 7.
+// then describes no Prior. That node must have set KeepsValue.
 func SetValueOfTicket(q *message.Request, ticket uint64) {
 	q.Touch, q.Ballot, q.Before = true, record.Ballot{Epoch: ticketEpoch, Stamp: record.Stamp(ticket)}, message.Before{}
 }
@@ -70,8 +70,8 @@ func ValueOfTicket(q *message.Request) (ticket uint64, named bool) {
 	return uint64(q.Ballot.Stamp), q.Touch && q.Ballot.Epoch == ticketEpoch
 }
 
-// SetWhole undoes SetValueOfTicket, given the whole record.
-func SetWhole(q *message.Request, enc []byte) {
+// AddValue undoes SetValueOfTicket, given the whole record.
+func AddValue(q *message.Request, enc []byte) {
 	q.Touch, q.Ballot, q.Record = false, record.Ballot{}, enc
 }
 

@@ -84,6 +84,7 @@ func requestUses() []use[request] {
 		flag("BallotOnly", field.BallotOnly, keyed(message.Read), "01 0200 KEY"),
 		flag("LeafSums", field.LeafSums, filled(message.ReadMany), "07 8200 NOKEY ITEMS"),
 		flag("Unconditional", field.Unconditional, accept, "03 4200 KEY RECORD"),
+		flag("KeepsValue", field.KeepsValue, keyed(message.Mutate), "04 2200 KEY 00 ZERO4 ZERO4 ZERO8 ZERO8 ZERO4"),
 		flag("RegistersOnly", field.RegistersOnly, of(message.Transfer), "08 0200 NOKEY"),
 		flag("AwaitPull", field.AwaitPull, of(message.Pulled), "09 0200 NOKEY"),
 		flag("FromMemory", field.FromMemory, of(message.Sums), "0b 0200 NOKEY"),

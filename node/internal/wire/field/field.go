@@ -32,6 +32,8 @@ const (
 	// Unconditional says that the record of an Accept is that of a plain set. Its client is never answered with a
 	// refusal once a replica has stored it, so a nearest read needs no confirmation of it.
 	Unconditional = Flag(message.Accept)
+	// KeepsValue says that the origin of a Mutate can add its value to an Accept: see SetValueOfTicket.
+	KeepsValue = Flag(message.Mutate)
 	// RegistersOnly narrows a Transfer to the cluster's own records, which a replica serves even if it withholds the
 	// partition.
 	RegistersOnly = Flag(message.Transfer)
