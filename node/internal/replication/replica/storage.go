@@ -18,7 +18,7 @@ type Storage interface {
 	PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool)
 	// PeekHead is PeekBallot that may also know a record whose value is not in memory.
 	PeekHead(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool)
-	// CopyHead is GetHead for the keys that PeekHead knows.
+	// CopyHead is GetHead for most keys that PeekHead knows.
 	CopyHead(dst []byte, p ring.Partition, hash uint64, key []byte) (head []byte, omitted int, found, known bool)
 	// Get and its variants may read the disk. A failed checksum wraps record.ErrCorrupt.
 	Get(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error)

@@ -48,7 +48,7 @@ type entry struct {
 	value []byte
 	// omitted, unless 0, is the length of a touch's value. The field value then has only its head.
 	omitted uint32
-	// reserved is the room that a touch takes in its chunk beyond its size: see Store.reserveFor.
+	// reserved is the room that a touch takes in its chunk beyond its size: see Store.Touch.
 	reserved uint32
 }
 

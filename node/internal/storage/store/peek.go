@@ -152,7 +152,7 @@ func (s *Store) PeekHead(p ring.Partition, hash uint64, key []byte) (b record.Ba
 	return record.PeekBallot(head), holdsWith(key, head, omitted), true
 }
 
-// CopyHead is GetHead for the keys that PeekHead knows. It omits a value either wholly or not at all.
+// CopyHead is GetHead for most keys that PeekHead knows. It omits a value either wholly or not at all.
 func (s *Store) CopyHead(
 	dst []byte, p ring.Partition, hash uint64, key []byte,
 ) (head []byte, omitted int, found, known bool) {
@@ -163,16 +163,19 @@ func (s *Store) CopyHead(
 		}
 		head, omitted, found = append(dst, enc...), rest, true
 	})
-	if known {
-		return head, omitted, found, true
+	if !known {
+		var room [maxHeadEntry]byte
+		cached, absent := s.peekRow(room[:0], &want)
+		if len(cached) == 0 {
+			return dst, 0, false, absent
+		}
+		cached, omitted = splitHeadEntry(cached)
+		head, found = append(dst, cached...), true
 	}
-	var room [maxHeadEntry]byte
-	cached, absent := s.peekRow(room[:0], &want)
-	if len(cached) == 0 {
-		return dst, 0, false, absent
+	if s.mayBeOversized(&want, omitted) { // the caller must count that value against its memory
+		return dst, 0, false, false
 	}
-	cached, omitted = splitHeadEntry(cached)
-	return append(dst, cached...), omitted, true, true
+	return head, omitted, found, true
 }
 
 func holdsWith(key, head []byte, omitted int) uint32 {

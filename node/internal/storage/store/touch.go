@@ -29,27 +29,25 @@ func (s *Store) Touch(
 		return
 	}
 	e := entry{kind: kindRecord, omitted: uint32(omitted), p: p, hash: hash, key: key, value: head}
-	e.reserved = uint32(s.reserveFor(&e))
+	// The overlay counts what the touch may bring to the table, so that it bounds the applier's batches.
+	if e.reserved = uint32(min(omitted, s.opts.baseRecordBytes())); s.mayBeOversized(&e, omitted) {
+		e.reserved = uint32(omitted)
+	}
 	s.stage(e, done)
 }
 
-// reserveFor returns how much of its value a touch may bring to the table. The overlay counts that, so that it bounds
-// the applier's batches. Only an earlier release has left values in the table that are too large for it.
-func (s *Store) reserveFor(e *entry) int {
-	most := s.opts.baseRecordBytes()
-	if int(e.omitted) <= most {
-		return int(e.omitted)
+// mayBeOversized reports whether a key's value may lie in the table although it belongs in a blob file. Earlier releases
+// have left such values. A touch moves them, and so costs as much as a Put.
+func (s *Store) mayBeOversized(want *entry, length int) bool {
+	if length <= s.opts.baseRecordBytes() {
+		return false
 	}
+	sh := s.shard(want.hash)
+	sh.mu.Lock()
+	_, r := sh.newest(s.window, want)
+	sh.mu.Unlock()
 	var room [maxHeadEntry]byte
-	cached := s.blobs.heads.peek(room[:0], e)
-	if len(cached) == 0 {
-		return int(e.omitted)
-	}
-	if cached[0] == inTableTag {
-		_, inTable := splitHeadEntry(cached)
-		return max(most, inTable)
-	}
-	return most
+	return r == noRef && !isPointer(s.blobs.heads.peek(room[:0], want))
 }
 
 // The value of a kindTouch entry is a record's head, and this trailer:

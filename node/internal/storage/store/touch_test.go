@@ -185,6 +185,37 @@ func TestTouchReadsNoValue(t *testing.T) {
 	})
 }
 
+// An ordered batch stages its touches together, and would lose its order if the queue refused one.
+func TestTouchesOfLargeValuesShareTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys, size = 16, 100_000
+		slow := memstore.NewDisk(memstore.DiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
+		s, stop := running(t, Options{
+			Disk: slow, Table: memstore.NewTable(), CacheBytes: 1 << 20, OverlayBytes: 4 << 20, QueueBytes: 2 * size,
+			SegmentBytes: 4 << 20, ReserveBytes: -1,
+		})
+		defer stop()
+		for i := range keys {
+			put(t, s, numberedKey(i), 1, size)
+		}
+		for _, where := range []string{"overlay", "table"} {
+			done := make(waiter, keys)
+			for i := range keys {
+				key := []byte(numberedKey(i))
+				p, hash := place(key)
+				head, omitted, _, _ := s.CopyHead(nil, p, hash, key)
+				s.Touch(p, hash, key, head, omitted, done)
+			}
+			for range keys {
+				if err := <-done; err != nil {
+					t.Fatalf("with the values in the %s: %v", where, err)
+				}
+			}
+			flushed(t, s)
+		}
+	})
+}
+
 // A key that is read and touched in turn stays in memory.
 func TestTouchKeepsAValueCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
