@@ -75,7 +75,7 @@ func checkRewriteStoresTheValue(d deferring) error {
 		before := s.Stats().LogBytes
 		reply := <-d.start(accept)
 		if logged := s.Stats().LogBytes-before > int64(len(r.Value)); logged != (kind == damage.Corrupt) {
-			return fmt.Errorf("with damage %v the touch gets %v, and its value is logged: %t", kind, reply.Status, logged)
+			return fmt.Errorf("damage %v: the touch gets %v; its value is logged: %t", kind, reply.Status, logged)
 		}
 	}
 	return nil

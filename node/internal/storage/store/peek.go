@@ -125,8 +125,8 @@ func (s *Store) peekRow(dst []byte, want *entry) (cached []byte, absent bool) {
 	return cached, false
 }
 
-// PeekBallot is Peek of the record's ballot, zero if there is none, and of how much it holds: see record.Holds. It knows
-// only what a Get would find in the overlay or the record cache.
+// PeekBallot is Peek of the record's ballot, zero if there is none, and of how much it holds: see record.Holds. It
+// knows only what a Get would find in the overlay or the record cache.
 func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
 	known = s.viewHead(&entry{kind: kindRecord, p: p, hash: hash, key: key}, false, func(enc []byte, omitted int) {
 		b, holds = record.PeekBallot(enc), holdsWith(key, enc, omitted)

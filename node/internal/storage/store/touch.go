@@ -36,8 +36,8 @@ func (s *Store) Touch(
 	s.stage(e, done)
 }
 
-// mayBeOversized reports whether a key's value may lie in the table although it belongs in a blob file. Earlier releases
-// have left such values. A touch moves them, and so costs as much as a Put.
+// mayBeOversized reports whether a key's value may lie in the table although it belongs in a blob file. Earlier
+// releases have left such values. A touch moves them, and so costs as much as a Put.
 func (s *Store) mayBeOversized(want *entry, length int) bool {
 	if length <= s.opts.baseRecordBytes() {
 		return false

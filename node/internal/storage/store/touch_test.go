@@ -111,7 +111,7 @@ func TestTouchWritesNoValue(t *testing.T) {
 	}
 }
 
-// A touch does not read its value, so it must leave damage to be found: before it is applied, after a replay, and later.
+// A touch does not read its value, so reads must find damage: before it is applied, afterwards, and after a replay.
 func TestTouchOfADamagedValue(t *testing.T) {
 	dir := t.TempDir()
 	s, _ := running(t, blobOptions(dir))
@@ -399,7 +399,9 @@ func setDuringTheReadOfATouch(t *testing.T) error {
 	overtake.Store(new(func() {
 		w := make(waiter, 1)
 		s.Put(p, hash, key, later, w)
-		<-w
+		if err := <-w; err != nil {
+			t.Error(err)
+		}
 		flushed(t, s)
 	}))
 	if enc, _, err := s.Get(nil, p, hash, key); err != nil || !bytes.Equal(enc, touched) && !bytes.Equal(enc, later) {
