@@ -76,13 +76,13 @@ func TestAutoscaling(t *testing.T) { autoscaling(t, prepare(t, 5), "127.0.0.1") 
 // TestAutoscalingContainers is TestAutoscaling with containers for instances.
 func TestAutoscalingContainers(t *testing.T) {
 	b := rig.Boxes(t)
-	c := prepare(t, 5, "KAI_CLUSTER_SECRET="+keygen(t)) // containers are beyond loopback
+	c := prepare(t, 5)
 	b.Into(c.Cluster)
-	autoscaling(t, c, b.Host())
+	autoscaling(t, c, b.Host(), "KAI_CLUSTER_SECRET="+keygen(t)) // containers are beyond loopback
 }
 
 // autoscaling has a cloud at an address of this machine that the nodes reach.
-func autoscaling(t *testing.T, c *cluster, host string) {
+func autoscaling(t *testing.T, c *cluster, host string, env ...string) {
 	const partitions = 64
 	s := rig.Seed(t)
 	cloud := cloudtest.NewAWSAt(host)
@@ -91,6 +91,7 @@ func autoscaling(t *testing.T, c *cluster, host string) {
 		cluster: c, cloud: cloud, partitions: partitions, zones: []string{"xx-test-1a", "xx-test-1b", "xx-test-1c"},
 		env: []string{fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_CLUSTER=e2e", "KAI_BOOTSTRAP_EXPECT=5", "KAI_DISCOVERY=aws:asg=" + cloud.Group, "KAI_REPLACE_AFTER=3s"},
 	}
+	f.env = append(f.env, env...)
 	addrs := f.balance(26)
 	began := time.Now()
 	for _, n := range f.Nodes {
