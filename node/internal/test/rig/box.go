@@ -56,7 +56,7 @@ func (b *box) command(n *Node, env []string) *exec.Cmd {
 	args := []string{"run", "--rm", "--name", name, "--network", b.network, "--ip", n.IP, "--read-only", "--cap-drop", "ALL",
 		"--security-opt", "no-new-privileges", "-v", name + ":/data"}
 	for _, e := range env {
-		if !strings.HasSuffix(e, "=") { // what is to be empty is, in a container
+		if _, value, _ := strings.Cut(e, "="); value != "" { // a container starts without variables
 			args = append(args, "-e", e)
 		}
 	}
